@@ -47,12 +47,14 @@ def finished_runs(folder: Path, world: World | None = None) -> Iterator[RunDir]:
             yield run
 
 
-def _finished_or_saved(folder: Path, world: World) -> list[RunDir]:
+def _finished_or_saved(
+    folder: Path, world: World, written: Iterable[Condition] = ()
+) -> list[RunDir]:
     """Return `finished_runs` and the curve files of such runs, the last wanted one last."""
     with reading_runs("export that run's curve again, or remove the file"):
         saved = [*map(CurveFile, curve_files_in(folder))]
         ended = [run for run in saved if run.world.kind == world and is_finished(run)]
-    runs = map(SameCode([folder]).joined, [*finished_runs(folder, world), *ended])
+    runs = map(SameCode([folder], written).joined, [*finished_runs(folder, world), *ended])
     return sorted(runs, key=lambda run: run.last_wanted)
 
 
@@ -62,7 +64,7 @@ def by_fingerprint(folder: Path, points: Iterable[Condition] = ()) -> dict[str, 
     written = {run_fp(point): point for point in points}
     serving = (
         run
-        for run in finished_runs(folder, "sim")
+        for run in map(SameCode([folder], written.values()).joined, finished_runs(folder, "sim"))
         if is_whole(run) and can_serve(run, least) and _may_show(run, written.get(run.run_fp))
     )
     # A sweep names its points itself, so neither a tuning nor a mark leaves one out.
@@ -132,13 +134,13 @@ def own(
     Raises ConfigError if the experiment can't be resolved.
     """
     token = run_set.replace("_", "-")
-    named = [
-        run
-        for run in _finished_or_saved(folder, world)
-        if run.name is not None and run.name.run_set == token and is_whole(run)
-    ]
     known = registry is not None and token in registry.run_sets
     written = _written(folder, token, registry) if registry is not None and known else {}
+    named = [
+        run
+        for run in _finished_or_saved(folder, world, written.values())
+        if run.name is not None and run.name.run_set == token and is_whole(run)
+    ]
     wanted = {
         name: (condition_fp(condition), seedless_fp(condition))
         for name, condition in written.items()

@@ -30,13 +30,13 @@ from flame.migrations.curve_files import server_means
 from flame.policies.server_log import BUILT_IN, PREFIX
 from flame.store.curve_file import FORMAT, MARK, UNFINISHED, CurveFile
 from flame.store.files.cpu_time import cpu_seconds
+from flame.store.files.kept_versions import kept_origin
 from flame.store.files.run_marks import OF_SWEEP, is_of_sweep
-from flame.store.provenance import origin_of
 from flame.store.reported_runs import KEY as INPUTS
 from flame.store.reported_runs import published_inputs
 from flame.store.rundir import STORED_FORMAT, RunDir, RunDirError, Verdict
 from flame.store.variable_differences import KEY as VALUES
-from flame.store.variable_differences import values_digest
+from flame.store.variable_differences import OF_READABLE, values_digest
 from flame.tasks.task import UNASKED
 
 PRIVATE_PLACE = re.compile(r"((?:/|~|\.\./|\w+://|[A-Za-z]:\\)(?:.*[/\\])?)(.*)", re.DOTALL)
@@ -44,7 +44,7 @@ PRIVATE_PLACE = re.compile(r"((?:/|~|\.\./|\w+://|[A-Za-z]:\\)(?:.*[/\\])?)(.*)"
 NOT_OF_THE_RESULT = {"broker_user", "broker_ca", "executor"}
 OF_THE_ORIGIN = (
     *("data", "contents", "frozen", "init", "hosts", "modules", "extends", "flame", "baseline"),
-    *("sites", "same_sources", "used", "used_clients"),
+    *("sites", "same_sources", "used", "used_clients", "sources", "counted", "packages"),
 )
 """What a file may have of a run's `Origin`. None of it shows a value of the user's."""
 NEEDED = {
@@ -235,7 +235,7 @@ def _without_quoted_places(text: str) -> str:
 
 def _what_was_run(run: RunDir) -> dict[str, Any]:
     world = run.world.model_dump(mode="json", exclude=NOT_OF_THE_RESULT)
-    origin = asdict(origin_of(run))
+    origin = asdict(kept_origin(run))
     if run.world.broker not in OWN_BROKERS:
         world["broker"] = f"host-{_digest(run.world.broker)}:1883"
     return {
@@ -250,6 +250,7 @@ def _what_was_run(run: RunDir) -> dict[str, Any]:
         "libraries": run.libraries,
         "origin": {name: origin[name] for name in OF_THE_ORIGIN},
         VALUES: values_digest(run),
+        OF_READABLE: values_digest(run, OF_READABLE),
         **({INPUTS: read} if (read := published_inputs(run)) else {}),
         "data_digests": run.data_digests,
     }

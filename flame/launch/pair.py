@@ -18,6 +18,7 @@ from flame.launch.results.notebook import pair_as_html
 from flame.launch.run import Run, run
 from flame.launch.twin import needs_twin, twin
 from flame.store.files.caveats import note_changed_globals
+from flame.store.files.kept_versions import kept_versions
 from flame.store.rundir import RunDir
 from flame.system.tracebacks import ShortErrors
 from flame.user_code.code_copy import script_globals
@@ -159,16 +160,17 @@ def run_both(condition: Condition, sim: World, real: World, runner: Runner) -> t
         done = runner.run(condition, real)
     if done.verdict == "CRASH" and not any(done.path.glob("telemetry/*")):
         raise TelemetryError(f"the real run crashed before it recorded anything: {done.reason}")
-    if simulated is None or needs_twin(done) or _round_differently(simulated, done):
+    if simulated is None or needs_twin(done) or _are_unlike(simulated, done):
         simulated = runner.twin(done, sim)
     return simulated, done
 
 
-def _round_differently(*runs: Run) -> bool:
-    """`kernels: auto` may have kept only one of them, with `plain`."""
+def _are_unlike(*runs: Run) -> bool:
+    """Only one of them may have been kept: from before a harmless edit, or with `plain` kernels."""
     one, other = (RunDir(each.path) for each in runs)
-    is_mixed = one.condition.kernels != other.condition.kernels
-    return is_mixed and one.condition.tier == "exact" and one.used_kernels != other.used_kernels
+    is_mixed = one.condition.kernels != other.condition.kernels and one.condition.tier == "exact"
+    was_edited = any(kept_versions(each.path) for each in runs) and not one.pairs_with(other)
+    return was_edited or (is_mixed and one.used_kernels != other.used_kernels)
 
 
 def compare(real: Path, sim: Path, options: "Options | None" = None) -> "Report":

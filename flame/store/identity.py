@@ -21,6 +21,7 @@ from flame.config.checks.differences import as_counted
 from flame.config.condition import Condition
 from flame.policies.plugins import outside
 from flame.store.arms import is_finished
+from flame.store.files.kept_versions import kept_origin
 from flame.store.provenance import Origin, host_differences, is_of_large_data, origin_of, record_of
 from flame.store.rundir import RunDir
 from flame.store.variable_differences import other_values, uncompared_values
@@ -84,8 +85,7 @@ def compare(
     changed = [name for name, both in used.items() if _are_comparable(*both) and _differ(*both)]
     if edited := edited_modules(one, other):
         found.inputs.append(f"other code in {edited}")
-    if values := other_values(one, other, seeds):
-        found.inputs.append(values)
+    found.inputs += filter(None, [other_values(one, other, seeds), other_packages(one, other)])
     sites = [name for name in one.sites if _differ(one.sites[name], other.sites.get(name))]
     has_other_split = same_draws and _differ(one.data, other.data)
     is_comparable = _form(one.contents) == _form(other.contents)
@@ -144,7 +144,7 @@ def in_one_form(runs: Sequence[RunDir], digests: Iterable[str]) -> list[str]:
 def compare_runs(one: RunDir, other: RunDir, seeds: Sequence[int] = ()) -> Differences:
     """Compare the inputs of two stored runs. Raises TelemetryError."""
     same_draws = draws_of(one.condition) == draws_of(other.condition)
-    return compare(origin_of(one), origin_of(other), same_draws=same_draws, seeds=seeds)
+    return compare(kept_origin(one), kept_origin(other), same_draws=same_draws, seeds=seeds)
 
 
 def proof_of(run: RunDir) -> Hashable:
@@ -154,6 +154,7 @@ def proof_of(run: RunDir) -> Hashable:
     """
     origin, results = origin_of(run), []
     values = {(name, ValueText.parse(text)[:2]) for name, text in (origin.values or {}).items()}
+    values |= {(name, ("", version)) for name, version in origin.packages.items()}
     if (record := record_of(run)) is not None:
         values |= {
             (name, ("", digest)) for name, digest in digests_by_name(record).items() if digest
@@ -179,8 +180,19 @@ def _differ(one: str | None, other: str | None) -> bool:
     return one is not None and other is not None and one != other
 
 
+def other_packages(one: Origin, other: Origin) -> str:
+    both = {name: (its, other.packages.get(name)) for name, its in one.packages.items()}
+    found = [
+        f"`{name}` ({its} and {now})" for name, (its, now) in both.items() if _differ(its, now)
+    ]
+    return f"other versions of {', '.join(found)}" if found else ""
+
+
 def edited_modules(one: Origin, other: Origin) -> str:
-    """Name the files that both have, but with other code."""
+    """Name the files that both have, but with other code, unless nothing of that counts."""
+    shared = one.counted.keys() & other.counted.keys()
+    if shared and all(one.counted[where] == other.counted[where] for where in shared):
+        return ""
     before, after = one.modules or {}, other.modules or {}
     same = [{*pair} for each in (one, other) for pair in each.same_sources.items()]
     edited = (file for file in before if _differ(before[file], after.get(file)))

@@ -22,9 +22,10 @@ from flame.system.durable_files import write_durably
 from flame.telemetry.checksums import intact
 from flame.tensors.result_digests import RESULT_MARK
 from flame.user_code.code_copy import Code
+from flame.user_code.inputs.record import CALLED, Record, read_record
 from flame.user_code.inputs.record import NAME as INPUTS
-from flame.user_code.inputs.record import Record, read_record
 from flame.user_code.module_search import short_digest
+from flame.user_code.outside_values import version_of
 
 NAME = "origin.json"
 ROUNDING = ("torch", "numpy", "transformers")
@@ -56,6 +57,9 @@ class Origin:
     used: of all rows that it has used of the task's lazy data, by function. They are empty until
         the run has ended, and for data that never repeat. Releases up to 0.13 have none.
     used_clients: whose data these have; None for all.
+    sources, counted: of each plug-in's code, whole and without its unused definitions. `counted` is
+        empty if all has to count.
+    packages: the versions that count (`flame.user_code.outside_values`).
     former: for today's digests of large data, those that releases up to 0.14 gave them. It is empty
         unless the run has met a run of these, and None for such a run itself.
     """
@@ -76,6 +80,9 @@ class Origin:
     used: Mapping[str, str] = field(default_factory=dict)
     used_clients: Sequence[int] | None = None
     former: Mapping[str, str] | None = None
+    sources: Mapping[str, str] = field(default_factory=dict)
+    counted: Mapping[str, str] = field(default_factory=dict)
+    packages: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def lacks_former_digests(self) -> bool:
@@ -94,15 +101,31 @@ def is_of_large_data(digest: str | None) -> bool:
     return (digest or "").startswith(RESULT_MARK)
 
 
-def origin_of_code(code: Code) -> Origin:
+def origin_of_code(code: Code, *, is_whole: bool = False) -> Origin:
     """Return the part of an origin that the user's code and values make up."""
-    values = code.values.record if code.values else None
-    return Origin(
+    origin = Origin(
         modules=code.digests,
-        values=values,
         script_values=code.script_values,
         same_sources=code.same_sources,
+        sources=code.sources,
     )
+    if (values := code.values) is None:
+        return origin
+    return replace(
+        origin,
+        values=values.record if is_whole else values.counted_record,
+        counted={} if is_whole else values.counted,
+        packages={name: version_of(name) for name in values.packages},
+    )
+
+
+def counted_origin(run: RunDir, record: Record | None) -> Origin:
+    """Return a run's origin with all of its code and values, unless it is known to use no other."""
+    origin = origin_of(run)
+    is_watched = record and not run.world.joining and all(it.how != CALLED for it in record.inputs)
+    if is_watched or not (origin.counted and run.code and run.code.values):
+        return origin
+    return replace(origin, counted={}, values=run.code.values.record)
 
 
 def origin_of(run: RunDir) -> Origin:

@@ -21,13 +21,21 @@ from flame.errors import TelemetryError
 from flame.folders import state_folder
 from flame.store.arms import ArmKey, arm_of, is_whole
 from flame.store.curve_file import CurveFile, run_at
+from flame.store.files.kept_versions import NAME as KEPT
+from flame.store.files.kept_versions import kept_origin, kept_record
 from flame.store.files.run_marks import is_of_sweep, swept_seeds_note
 from flame.store.flame_code import code_edits
-from flame.store.identity import compare
-from flame.store.provenance import FIRST_RECORDING, Origin, flame_edits, origin_of
+from flame.store.identity import compare, other_packages
+from flame.store.provenance import FIRST_RECORDING, Origin, flame_edits
 from flame.store.rundir import RunDir
 from flame.store.tuning_winners import Winner, Winners
-from flame.store.variable_differences import Terms, differ_without_seed, other_values, values_digest
+from flame.store.variable_differences import (
+    OF_READABLE,
+    Terms,
+    other_values,
+    stand_for_other_values,
+    values_digest,
+)
 from flame.system.durable_files import write_once
 from flame.system.quoting import shell_word
 from flame.user_code.inputs import record as inputs
@@ -233,6 +241,7 @@ class _Had(NamedTuple):
     seed: int
     origin: Origin
     values: Terms | None
+    readable: Terms | None
     read: Mapping[str, str]
     names: Mapping[str, str]
 
@@ -248,7 +257,7 @@ def published_inputs(run: RunDir) -> dict[str, str]:
 
 def _inputs_of(run: RunDir) -> dict[str, str]:
     record = inputs.read_record(run.path)
-    return digests_by_name(record) if record else {}
+    return digests_by_name(kept_record(run.path, record)) if record else {}
 
 
 def _key(name: str) -> str:
@@ -300,22 +309,26 @@ def other_inputs_of_seed(run: Path, newest: Path) -> str:
     follows = bool(of_seed) or other_values(*two) != other_values(*two, seeds)
     two = _counted(one.origin, ignored, follows), _counted(other.origin, ignored, follows)
     values = [*filter(None, [other_values(*two, seeds)])]
+    values += filter(None, [other_packages(*two)])
     rest = values if follows else compare(*two, same_draws=False).inputs
     return " and ".join([*found, *rest])
 
 
 def _have_other_digests(one: _Had, other: _Had) -> bool:
-    """Whether a curve file's values differ, although they can't be derived from the seed."""
+    """Whether a curve file's values differ, apart from those that may follow the seed."""
     two = one, other
     has_no_texts = None in (each.origin.values for each in two)
     is_one_release = one.origin.flame[0].version == other.origin.flame[0].version
+    if not (has_no_texts and is_one_release and one.values and other.values):
+        return False
     reads_seed = all(any(it.endswith(IS_SEED) for it in each.read.values()) for each in two)
-    are_comparable = has_no_texts and is_one_release and not reads_seed
-    return are_comparable and differ_without_seed(one.values or {}, other.values or {})
+    holds_seed = len(one.values.keys() & other.values.keys()) > 2  # besides WHOLE and NAMES
+    first, second = (it.readable if reads_seed or holds_seed else it.values for it in two)
+    return bool(first and second and stand_for_other_values(first, second, have_one_seed=False))
 
 
 def _last_change(run: Path) -> str:
-    return inputs.stamp_of(str(run / "checksums.json")) or inputs.stamp_of(str(run))
+    return "".join(inputs.stamp_of(str(it)) for it in (run / "checksums.json", run / KEPT, run))
 
 
 @lru_cache(4096)
@@ -325,7 +338,9 @@ def _had(path: Path, _stamp: str) -> _Had:
         read, names = run.part(KEY, _PUBLISHED) if run.has(KEY) else {}, {}
     else:
         read, names = published_inputs(run), {_key(name): name for name in _inputs_of(run)}
-    return _Had(run.condition.seed, origin_of(run), values_digest(run), read, names)
+    origin = replace(kept_origin(run), modules=None)  # the seeds of an arm have one code
+    digests = values_digest(run), values_digest(run, OF_READABLE)
+    return _Had(run.condition.seed, origin, *digests, read, names)
 
 
 def _salts_of(runs: Iterable[ListedRun]) -> set[str]:
@@ -342,6 +357,6 @@ def _counted(origin: Origin, ignored: list[str], only_readable: bool) -> Origin:
         name: text
         for name, text in (origin.values or {}).items()
         if not any(end in f".{name}." for end in ends)
-        if ValueText.parse(text).is_readable or not only_readable
+        if ValueText.parse(text).is_short or not only_readable
     }
     return replace(origin, values=origin.values and values)

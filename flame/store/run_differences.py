@@ -16,9 +16,10 @@ from flame.config.errors import POLICIES
 from flame.errors import TelemetryError
 from flame.policies.plugins import outside
 from flame.store.curve_file import CurveFile
+from flame.store.files.kept_versions import kept_origin, kept_versions
 from flame.store.files.run_marks import repeated_arm
 from flame.store.flame_code import CodeEdits, FlameCode, code_edits
-from flame.store.identity import Differences, compare, draws_of, edited_modules
+from flame.store.identity import Differences, compare, draws_of, edited_modules, other_packages
 from flame.store.provenance import Origin, host_kind, not_recorded, origin_of
 from flame.store.rundir import RunDir, describe_corrections
 from flame.store.variable_differences import (
@@ -45,7 +46,10 @@ LONGEST_HOST = 40
 def edits_of_user(run: RunDir) -> list[str]:
     """Return the user's files that have other code than the run's copy. This executes nothing."""
     with suppress(TelemetryError):  # whatever needs a damaged copy says so
-        return run.code.edited_files() if run.code else []
+        if run.code and run.code.edited_files(is_whole=True):
+            kept = [each.origin.modules or {} for each in kept_versions(run.path)]
+            harmless = [digest for modules in kept for digest in modules.values()]
+            return run.code.edited_files(harmless, is_whole=not origin_of(run).counted)
     return []
 
 
@@ -103,7 +107,7 @@ class Shown:
 
     @classmethod
     def of(cls, run: RunDir) -> "Shown":
-        origin, condition = origin_of(run), run.condition
+        origin, condition = kept_origin(run), run.condition
         precision = {"matmul precision": run.world.matmul_precision or "highest"}
         origin = replace(origin, hosts=[{**host, **precision} for host in origin.hosts])
         task = condition.model_dump_json(include={"task", "clients"})
@@ -280,11 +284,13 @@ def _between(first: Shown, run: Shown) -> Iterator[tuple[str, bool]]:
     """Yield each difference, and whether it forbids to show the two as one experiment."""
     if edited := edited_modules(first.origin, run.origin):  # their fingerprints tell them apart
         yield f"other code in {edited}", False
+    if packages := other_packages(first.origin, run.origin):
+        yield packages, False
     if first.task != run.task:
         return
     same_draws = first.draws == run.draws
     # Rows may be meant to differ in code and values, which have notes of their own.
-    others = replace(first.origin, modules=None, values=None)
+    others = replace(first.origin, modules=None, values=None, packages={})
     found = compare(others, run.origin, same_draws=same_draws)
     # An earlier release may have computed its digests in another way.
     is_certain = first.origin.modules is not None and run.origin.modules is not None

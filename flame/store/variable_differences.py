@@ -11,7 +11,7 @@ from typing import NamedTuple, Protocol
 from pydantic import TypeAdapter
 
 from flame.store.curve_file import CurveFile
-from flame.store.provenance import origin_of
+from flame.store.files.kept_versions import kept_origin
 from flame.store.redaction import IS_FOR_OTHERS
 from flame.store.rundir import RunDir
 from flame.user_code.module_search import short_digest
@@ -48,6 +48,12 @@ def other_values(
     """
     texts = _of_scripts(one, other) if of_script else _of_modules(one, other)
     return _described({name: two for name, two in texts.items() if _are_apart(two, seeds)})
+
+
+def changed_values(one: HasValues, other: HasValues) -> list[object]:
+    """Return each value of the modules that differs, with what counts of its two texts."""
+    both = sorted(_of_modules(one, other).items())
+    return [(name, [it.hashed()[:2] for it in two]) for name, two in both if _are_apart(two, ())]
 
 
 def other_readable_values(one: HasValues, other: HasValues) -> bool:
@@ -161,19 +167,23 @@ def _described(texts: TextsByName) -> str | None:
 # taken out. One more key stands for the names of all values.
 
 
-KEY = "values_digest"
+KEY, OF_READABLE = "values_digest", "readable_values_digest"
 WHOLE, NAMES = "all", "0"
 Terms = dict[str, str]
 
 
-def values_digest(run: RunDir) -> Terms | None:
-    """Return None if the run has recorded no values. Raises TelemetryError."""
-    if isinstance(run, CurveFile) and run.has(KEY):
-        return run.part(KEY, TypeAdapter[Terms | None](Terms | None))
-    if not (values := origin_of(run).values):
+def values_digest(run: RunDir, key: str = KEY) -> Terms | None:
+    """Return None if the run has recorded no values. Raises TelemetryError.
+
+    key: OF_READABLE leaves out the arrays and objects, which a script may derive from its seed.
+    """
+    if isinstance(run, CurveFile) and run.has(key):
+        return run.part(key, TypeAdapter[Terms | None](Terms | None))
+    if not (values := kept_origin(run).values):
         return None
     texts = {name: ValueText.parse(values[name]) for name in sorted(values)}
     texts = {name: text for name, text in texts.items() if _counts(name, text)}
+    texts = {name: text for name, text in texts.items() if key == KEY or text.is_short}
     # With this in each term, nobody can guess one value by itself.
     salt = _digest([(name, re.sub(r"\d+", "", text.outline)) for name, text in texts.items()])
     terms = {name: _digest([salt, name, text.outline, text.digest]) for name, text in texts.items()}
@@ -186,12 +196,6 @@ def values_digest(run: RunDir) -> Terms | None:
 def stand_for_other_values(one: Terms, other: Terms, *, have_one_seed: bool) -> bool:
     keys = [WHOLE] if have_one_seed else one.keys() & other.keys()
     return reduce(xor, (int(terms[key], 16) for terms in (one, other) for key in keys)) != 0
-
-
-def differ_without_seed(one: Terms, other: Terms) -> bool:
-    """Whether two runs have other values of the same names, of which none has the seed in both."""
-    shared = [one[key] for key in one.keys() & other.keys() - {WHOLE}]
-    return shared == [NAMES] and one.get(WHOLE) != other.get(WHOLE)
 
 
 def _counts(name: str, text: ValueText) -> bool:

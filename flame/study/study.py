@@ -31,7 +31,7 @@ from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.preparation import counted_trials, sharing_trials
 from flame.launch.progress_ui import Ui
 from flame.launch.results.live.callback_runner import VARIABLE as LOG_VARIABLE
-from flame.launch.resumption.reuse_decision import decide, with_uncompared
+from flame.launch.resumption.reuse_decision import decide, notice_of, with_uncompared
 from flame.launch.run import launching
 from flame.policies.plugins import is_external
 from flame.runtime.compute.task_setting import device_for
@@ -70,6 +70,10 @@ class StudyUi:
 
     def signalled(self, text: str) -> None:
         """A signal is ending the runs of other processes."""
+
+    def vouches(self) -> bool:
+        """Whether the user says that the change of the last notice affects no result."""
+        return False
 
     def looked_up(self, batch: RunBatch) -> None:
         """Each arm has its decision."""
@@ -111,7 +115,7 @@ def finish(batches: Sequence[RunBatch], ui: StudyUi, searches: Sequence[Search] 
     with one_call(), heard_by(ui.on_notice), sharing_trials() as shared, held:
         for batch in batches:
             if batch.reuses:
-                _look_up(batch)
+                _look_up(batch, ui)
             ui.looked_up(batch)
         checked = [(batch, ui.check(batch)) for batch in batches if batch.plans]
         for (_, found), search in product(checked, searches):
@@ -136,22 +140,36 @@ def finish(batches: Sequence[RunBatch], ui: StudyUi, searches: Sequence[Search] 
     return True
 
 
-def _look_up(batch: RunBatch) -> None:
+def _look_up(batch: RunBatch, ui: StudyUi) -> None:
     """Decide on each arm, and give each reason once. `looked_up` counts the kept and new runs."""
     said = Counter[tuple[type[Warning] | None, str]]()
+    changed = defaultdict[str, list[PlannedRun]](list)
     for arm in batch.arms:
-        arm.follow(decision := decide(batch.request_for(arm)))
-        if decision.run and not decision.kept:
+        arm.follow(decide(batch.request_for(arm)))
+        if arm.decision.mark:
+            changed[arm.decision.reason].append(arm)
+    for arms in changed.values():
+        tell(notice_of(_each_of(len(arms)), [arm.decision for arm in arms]))
+        for arm in arms if ui.vouches() else ():
+            (request := batch.request_for(arm)).marks.add(arm.decision.mark)
+            arm.follow(decide(request))
+    for arm in batch.arms:
+        decision = arm.decision
+        if decision.run and not (decision.kept or decision.mark):
             reason = with_uncompared(decision.reason, decision.uncompared)
             said[TaskWarning if decision.is_unexpected else None, reason] += 1
-        elif batch.is_only_on_cluster and not decision.kept:
+        elif batch.is_only_on_cluster and not decision.run:
             shorter = replace(batch.request_for(arm), may_extend=True).shorter_runs()
             said.update((TaskWarning, "begins again, as Ray extends no grid") for _ in shorter[:1])
         said.update((TaskWarning, text) for text in (*decision.doubts, *decision.remarks))
     for text in notes_on_code([Shown.of(arm.done) for arm in batch.arms if arm.done]):
         warn_user(text, TaskWarning)
     for (category, text), count in said.items():
-        tell(Notice(f"{'one run' if count == 1 else f'each of {count} runs'} {text}", category))
+        tell(Notice(f"{_each_of(count)} {text}", category))
+
+
+def _each_of(count: int) -> str:
+    return "one run" if count == 1 else f"each of {count} runs"
 
 
 def tune(
@@ -233,8 +251,9 @@ def _may_inherit(batch: RunBatch, close_task: Callable[[], None]) -> bool:
     own = [batch.job_for(arm) for arm in batch.waiting if is_external(arm.condition.task)]
     for job in {repr(each.condition.task): each for each in own}.values():
         close_task()  # a second model shows what it shares with that of the pre-flight
-        with suppress(ConfigError), launching(job.condition, job.world, Ui()) as launch:
-            if launch.learner.task.shares_weights:
+        opening = launching(job.condition, job.world, Ui(), may_keep=True)
+        with suppress(ConfigError), opening as launch:
+            if not launch.prepared.is_open or launch.learner.task.shares_weights:
                 return True
     return False
 
@@ -249,7 +268,8 @@ def _with_cluster(
     waiting, asked, where = batch.waiting, batch.asked, str(batch.cluster)
     may_stay = not batch.is_only_on_cluster
     is_single = sum(arm.decision.action == "compute" for arm in waiting) < 2
-    if may_stay and (is_single or os.environ.get(LOG_VARIABLE)):  # live logs are written here
+    is_logged = batch.log or os.environ.get(LOG_VARIABLE)
+    if may_stay and (is_single or is_logged):  # live logs are written here
         _here(batch, waiting, ui)
         return
     try:

@@ -1,15 +1,18 @@
 """Finds the modules that differ from a run's copies only in annotations which change no result.
 
 Those of fields count, and those of a function whose decorator may read them. All count if any
-module seems to read some. A module's digest has them, since stored fingerprints rest on it.
+module seems to read some. A module's digest has them, since stored fingerprints rest on it. The
+list `FLAME_IGNORES` is left out too.
 """
 
 import ast
 import re
-from copy import deepcopy
+import warnings
+from collections.abc import Iterable
 from functools import lru_cache
 
-from flame.user_code.module_search import Modules, is_users, plain_tree
+from flame.user_code.module_search import Module, Modules, is_users, plain_tree
+from flame.user_code.secrets import IGNORES
 from flame.user_code.syntax_trees import Unannotated, parsed
 
 _READERS = re.compile(
@@ -22,9 +25,16 @@ def reannotated(stored: Modules, now: Modules) -> dict[str, str]:
     """Return today's digest of each such module, by the stored one."""
     both = [(stored[name], it) for name, it in now.items() if name in stored]
     edited = [(old, new) for old, new in both if old.digest != new.digest]
-    if not edited or any(_READERS.search(each.source) for two in both for each in two):
-        return {}
-    return {old.digest: new.digest for old, new in edited if _bare(old.source) == _bare(new.source)}
+    is_read = bool(edited) and reads_annotations(each for two in both for each in two)
+
+    def bare(module: Module) -> object:
+        return plain_tree(bare_tree(module.source, is_read))
+
+    return {old.digest: new.digest for old, new in edited if bare(old) == bare(new)}
+
+
+def reads_annotations(modules: Iterable[Module]) -> bool:
+    return any(_READERS.search(module.source) for module in modules)
 
 
 def have_one_code(stored: Modules, now: Modules) -> bool:
@@ -35,12 +45,16 @@ def have_one_code(stored: Modules, now: Modules) -> bool:
 
 
 @lru_cache(256)
-def _bare(source: bytes) -> object:
-    """The imports of libraries that only these annotations need are left out too."""
+def bare_tree(source: str | bytes, is_annotated: bool) -> ast.Module:
+    """The imports of libraries that only the annotations need are left out with them."""
     try:
-        tree = deepcopy(parsed(source))
-    except SyntaxError, ValueError:
-        return source
+        with warnings.catch_warnings(action="ignore"):  # Python has given them already
+            tree = ast.parse(source)
+    except SyntaxError, ValueError:  # importing it will say so
+        return ast.Module([ast.Expr(ast.Constant(source))])
+    tree.body = [node for node in tree.body if not _listed_by(node)]
+    if is_annotated:
+        return tree
     names = _names_in(tree)
     Unannotated().visit(tree)
     unused = names - _names_in(tree)
@@ -54,7 +68,21 @@ def _bare(source: bytes) -> object:
             ]
             if not node.names:
                 tree.body.remove(node)
-    return plain_tree(tree)
+    return tree
+
+
+def ignored_by(modules: Modules) -> set[str]:
+    """Return the names that the sources list in `FLAME_IGNORES`."""
+    lists = (parsed(it.source) for it in modules.values() if IGNORES.encode() in it.source)
+    return {name for tree in lists for node in tree.body for name in _listed_by(node)}
+
+
+def _listed_by(node: ast.stmt) -> list[str]:
+    match node:
+        case ast.Assign([ast.Name(name)], ast.List(items) | ast.Tuple(items) | ast.Set(items)):
+            texts = [str(each.value) for each in items if isinstance(each, ast.Constant)]
+            return texts if name == IGNORES and len(texts) == len(items) else []
+    return []
 
 
 def _names_in(tree: ast.AST) -> set[str]:

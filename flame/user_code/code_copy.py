@@ -10,10 +10,10 @@ import pickle
 import re
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from io import BytesIO
 from operator import getitem
 from pathlib import Path, PurePath
@@ -26,7 +26,17 @@ from flame.folders import SHIPPED_FILES
 from flame.migrations.plug_ins import first_digest_of, shipped_place
 from flame.system.call_cache import memoized
 from flame.system.processes import forking_by_default
-from flame.user_code.annotation_changes import have_one_code, reannotated
+from flame.user_code.annotation_changes import have_one_code
+from flame.user_code.counted_code import (
+    ANY,
+    CountedCode,
+    PlugInCode,
+    counted_code,
+    is_named,
+    named,
+    named_by_script,
+    statements_of,
+)
 from flame.user_code.importer import (
     import_current,
     imported_beside,
@@ -34,7 +44,7 @@ from flame.user_code.importer import (
     watching_imports,
 )
 from flame.user_code.inputs.access_hooks import OWN_FILES
-from flame.user_code.inputs.recorder import Handover, handover, recording, take_over
+from flame.user_code.inputs.recorder import UNUSED, Handover, handover, recording, take_over
 from flame.user_code.module_search import (
     Module,
     Modules,
@@ -43,7 +53,7 @@ from flame.user_code.module_search import (
     read_modules,
     short_digest,
 )
-from flame.user_code.module_values import ModuleValues, with_values
+from flame.user_code.module_values import ModuleValues, with_outside, with_values
 from flame.user_code.project_paths import script_folder
 from flame.user_code.script_classes import Copies, PickledClasses, find_definition
 from flame.user_code.secrets import Secrets, script_secrets
@@ -63,7 +73,8 @@ class Code:
     own_seeds: a script's settings `seed` that could be the condition's, but aren't.
     script_values: the texts of the script's variables that its classes read.
     values: those in its modules; None if they are left as they are.
-    same_sources: the digest of a plug-in or a module, by each other one that stored runs have.
+    same_sources: the digest of a script's class, by each other one that stored runs have.
+    plug_ins: what each consists of. A stored run's code doesn't say.
     """
 
     sources: Mapping[str, str] = field(default_factory=dict)
@@ -73,14 +84,17 @@ class Code:
     script_values: Mapping[str, str] = field(default_factory=dict, compare=False)
     values: ModuleValues | None = field(default=None, compare=False)
     same_sources: Mapping[str, str] = field(default_factory=dict, compare=False)
+    plug_ins: Mapping[str, PlugInCode] = field(default_factory=dict, compare=False)
 
     @classmethod
     def joined(cls, parts: Iterable["Code"]) -> "Code":
         """Raises ValueError if they have two versions of something."""
         sources, modules, cells = dict[str, str](), dict[str, Module](), None
         own_seeds, script_values, same = dict[str, int](), dict[str, str](), dict[str, str]()
+        plug_ins = dict[str, PlugInCode]()
         for part in parts:
             sources |= part.sources
+            plug_ins |= part.plug_ins
             own_seeds |= part.own_seeds
             script_values |= part.script_values
             same |= part.same_sources
@@ -97,9 +111,9 @@ class Code:
                     "take all from one run, or all from the notebook",
                 )
             cells = cells or part.cells
-        for digest in (*sources.values(), *(module.digest for module in modules.values())):
+        for digest in sources.values():
             same |= dict.fromkeys(sorted(EARLIER_SOURCES.get(digest, ())), digest)
-        return cls(sources, modules, cells, own_seeds, script_values, None, same)
+        return cls(sources, modules, cells, own_seeds, script_values, None, same, plug_ins)
 
     @property
     def digests(self) -> dict[str, str]:
@@ -114,15 +128,52 @@ class Code:
     def has_breakpoints(self) -> bool:
         return self.calls("breakpoint", "set_trace")
 
-    def edited_files(self) -> list[str]:
-        """Return the files that now have other code than their copy, and not only annotations."""
+    def edited_files(self, harmless: Collection[str] = (), *, is_whole: bool = False) -> list[str]:
+        """Return the files whose counted code is no longer that of their copy.
+
+        harmless: the digests of versions for which the run was kept.
+        """
         now = {**self.modules}
         for name, module in self.modules.items():
             with suppress(OSError):
                 now[name] = Module(module.name, module.path, module.path.read_bytes())
-        same = reannotated(self.modules, now)
-        its = self.modules.items()
-        return [it.file for name, it in its if same.get(it.digest, it.digest) != now[name].digest]
+        edited = [it for it in now if now[it].digest not in (self.modules[it].digest, *harmless)]
+        if not edited:
+            return []
+        before, after, words = statements_of(self.modules), statements_of(now), {ANY}
+        if self.values and self.values.counted and not is_whole:
+            used = {f"{at}.{it.defines}" for at in now for it in before[at]} - {*self.values.unused}
+            roots = (name.rpartition(".")[2] for name in used)
+            words = counted_code(PlugInCode((*now,)), now, roots).words
+        return [
+            now[it].file for it in edited if named(before[it], words) != named(after[it], words)
+        ]
+
+    def with_counted(
+        self, values: ModuleValues, settings: Mapping[str, frozenset[str]]
+    ) -> ModuleValues:
+        """Add what counts of the code to its values. settings: the words in each plug-in's."""
+        if not self.sources or self.plug_ins.keys() != self.sources.keys():
+            return values
+
+        def search(*more: str) -> dict[str, CountedCode]:
+            roots = {where: (*its, *values.named, *more) for where, its in settings.items()}
+            return {it: counted_code(self.plug_ins[it], self.modules, roots[it]) for it in roots}
+
+        found = search()
+        if any(ANY in each.words for each in found.values()):
+            found = search(ANY)
+        defined = {it.defines for its in statements_of(self.modules).values() for it in its}
+        unused = list[str]()
+        for name in self.modules:
+            its = (each.words for it, each in found.items() if name in self.plug_ins[it].modules)
+            words = set[str]().union(*its)
+            own = defined & vars(sys.modules[name]).keys() if sys.modules.get(name) else defined
+            unused += (f"{name}.{it}" for it in sorted(own) if not is_named(it, words))
+        words = set[str]().union(*(each.words for each in found.values()))
+        names = set[str]().union(*(each.imported for each in found.values()))
+        counted = {where: each.digest for where, each in found.items()}
+        return with_outside(replace(values, counted=counted, unused=(*unused,)), words, names)
 
 
 def place_of(where: str) -> str:
@@ -195,7 +246,7 @@ _KEPT: dict[tuple[str, str], Code] = {}
 _COPIED = WeakKeyDictionary[type, Code]()
 """The code from which each copy of a script's class was made."""
 EARLIER_SOURCES = defaultdict[str, set[str]](set)
-"""For the digest of a plug-in or a module, the other ones that stored runs have of it."""
+"""For the digest of a script's class, the other ones that stored runs have of it."""
 _SEEDS_VARY = ContextVar("seeds_vary", default=False)
 
 
@@ -227,7 +278,7 @@ def current_code(where: str, kind: type, seed: int | None = None) -> Code:
             f"`{where}` has no source file, so a run can't keep its code",
             "define the class in a `.py` file, a script or a notebook",
         )
-    code = Code({where: digest_of(modules)}, modules)
+    code = Code({where: digest_of(modules)}, modules, plug_ins={where: PlugInCode((*modules,))})
     _KEPT[where, code.sources[where]] = code
     return code
 
@@ -239,20 +290,21 @@ def _code_of_script(where: str, kind: type, seed: int | None) -> Code:
     )
     modules = import_current(sorted(filter(is_users, found.imported)))
     modules |= read_modules(found.imported_later)
-    source, own_seeds = _source_of_script(found, modules, seed)
+    digest, own_seeds = _digest_of_script(found, seed)
     texts = memoized(found, lambda: script_texts(found, script_secrets()))
-    return Code({where: source}, modules, None, own_seeds, texts)
+    script = memoized((named_by_script, found), lambda: named_by_script(found))
+    plug_ins = {where: PlugInCode((*sorted(modules),), digest, script)}
+    sources = {where: digest_of(modules, digest)}
+    return Code(sources, modules, None, own_seeds, texts, plug_ins=plug_ins)
 
 
-def _source_of_script(
-    found: ValueDigest, modules: Modules, seed: int | None
-) -> tuple[str, dict[str, int]]:
+def _digest_of_script(found: ValueDigest, seed: int | None) -> tuple[str, dict[str, int]]:
     """Also returns `Code.own_seeds`."""
     own_seeds = {name: own for name, own in found.seeds.items() if seed not in (None, own)}
     counted = own_seeds
     if seed is not None and _SEEDS_VARY.get():
         counted, own_seeds = found.seeds, {}
-    return digest_of(modules, found.digest + (f" {counted}" if counted else "")), own_seeds
+    return found.digest + (f" {counted}" if counted else ""), own_seeds
 
 
 def copied_source(kind: type, stored: Modules, seed: int, folder: Path) -> str | None:
@@ -263,15 +315,8 @@ def copied_source(kind: type, stored: Modules, seed: int, folder: Path) -> str |
     secrets = script_secrets()
     found = memoized((kind, folder), lambda: ValueDigest(kind, secrets=secrets, folder=folder))
     modules = read_modules([*filter(is_users, found.imported), *found.imported_later])
-    return _source_of_script(found, modules, seed)[0] if have_one_code(stored, modules) else None
-
-
-def module_source(where: str, its: str, stored: Modules) -> str | None:
-    """Return today's digest of a module's plug-in, if a run's digest stands for the same code."""
-    modules = read_modules([module_of(where)], module_of(where))
-    if have_one_code(stored, modules) and its == digest_of({it: stored[it] for it in modules}):
-        return digest_of(modules)
-    return None
+    digest = _digest_of_script(found, seed)[0]
+    return digest_of(modules, digest) if have_one_code(stored, modules) else None
 
 
 def source_now(where: str) -> str:
@@ -357,6 +402,8 @@ def running(code: Code, earlier: Copies | None = None) -> Iterator[None]:
         for where, source in code.sources.items():
             if not names_a_copy(module_of(where), where):
                 _KEPT[where, source] = _part_of(code, where)
+        UNUSED.append(frozenset(code.values.unused if code.values else ()))
+        stack.callback(UNUSED.pop)
         _RUNNING.append(entry := (code, copies))
         stack.callback(_RUNNING.remove, entry)
         yield
@@ -399,7 +446,9 @@ def _part_of(code: Code, where: str) -> Code:
     """Return the modules of one plug-in. Those of others would conflict with their next version."""
     known = _KEPT.get((where, code.sources[where]))
     names = known.modules.keys() & code.modules.keys() if known else code.modules.keys()
-    return Code({where: code.sources[where]}, {name: code.modules[name] for name in sorted(names)})
+    modules = {name: code.modules[name] for name in sorted(names)}
+    its = {it: each for it, each in (known or code).plug_ins.items() if it == where}
+    return Code({where: code.sources[where]}, modules, plug_ins=its)
 
 
 def find_running(module: str, name: str) -> Any:

@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
+from enum import Enum
 from io import BytesIO
 from math import prod
 from numbers import Number
@@ -35,9 +36,10 @@ from flame.user_code.data_store import (
 from flame.user_code.digest_exclusions import is_array, is_tool
 from flame.user_code.module_search import is_own
 from flame.user_code.project_paths import moved_path
-from flame.user_code.script_settings import MOST_ENTRIES, entries_of, is_table
+from flame.user_code.script_settings import MOST_ENTRIES, entries_of, is_table, named_entries
 from flame.user_code.secret_references import RedactedSecret, SecretsUnpickler
 from flame.user_code.secrets import Secrets
+from flame.user_code.secrets_in_source import is_written_out
 
 _MAY_MISS = ContextVar("may_miss_data", default=False)
 
@@ -199,7 +201,7 @@ class DataUnpickler(SecretsUnpickler):
         return value
 
 
-# ---- Finds the data among a user's variables, which stay out of a run's folder.
+# ---- Finds the data among a script's variables, which stay out of a run's folder.
 #
 # Data are all tables, and any array, list, dict or text that is larger than a list of class weights
 # or of class names. A library's object that holds some counts as a whole if it has its own way to
@@ -209,6 +211,8 @@ class DataUnpickler(SecretsUnpickler):
 
 MOST_NUMBERS, MOST_TEXTS, LONGEST_TEXT = 128, 16, 2_000
 DEEPEST = 8
+MOST_LAYERS = 8
+"""Items of a list in a module that is taken for a setting, such as the widths of a model."""
 _COLLECTIONS = (list, tuple, set, frozenset, deque)
 _TEXTS, _METHODS = (str, bytes, PurePath), (MethodType, BuiltinMethodType)
 _PICKLING = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__")
@@ -229,6 +233,19 @@ def data_in(value: Any, outer: tuple[int, ...] = ()) -> Iterator[Any]:
     if is_plain or is_own(type(value)) or _is_only_members(type(value)):
         yield from inner
     elif any(True for _ in inner):
+        yield value
+
+
+def not_written_out(value: Any, depth: int = 0) -> Iterator[Any]:
+    """Yield the parts of a module's value but numbers, and texts that the user has written out."""
+    entries = named_entries(value, depth)
+    if entries and (not isinstance(value, dict) or all(map(is_written_out, entries))):
+        yield from (part for it in entries.values() for part in not_written_out(it, depth + 1))
+    elif type(value) in (list, tuple) and len(value) <= MOST_LAYERS and depth < DEEPEST:
+        yield from (part for it in value for part in not_written_out(it, depth + 1))
+    elif isinstance(value, str | PurePath):
+        yield from [] if is_written_out(str(value)) else [value]
+    elif not (value is None or isinstance(value, Number | type | FunctionType | Enum)):
         yield value
 
 

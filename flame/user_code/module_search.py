@@ -54,27 +54,22 @@ class Module:
     @property
     def digest(self) -> str:
         """A digest of its syntax tree, without comments, docstrings and layout."""
-        return self.whole_digest or _read(self.source, self._package).digest
+        return self.whole_digest or _read(self.source, self.package).digest
 
     @property
     def imports(self) -> frozenset[str]:
         """All names in its imports that may be modules."""
-        syntax = _read(self.source, self._package)
+        syntax = _read(self.source, self.package)
         computed = (name for start in syntax.computed for name in _beginning_with(start, self))
         return syntax.imports.union(computed)
 
     @property
     def calls(self) -> frozenset[str]:
         """The names of the functions that it calls."""
-        return _read(self.source, self._package).calls
+        return _read(self.source, self.package).calls
 
     @property
-    def left_by_loops(self) -> frozenset[str]:
-        """The variables that loops set while it is imported. They may hold the last sample."""
-        return _read(self.source, self._package).left_by_loops
-
-    @property
-    def _package(self) -> str:
+    def package(self) -> str:
         return self.name if self.is_package else self.name.rpartition(".")[0]
 
 
@@ -181,9 +176,6 @@ def _source_files(folder: Path, stem: str) -> Iterator[Path]:
         yield from _source_files(marker.parent, "")
 
 
-_NOT_GLOBAL = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef, ast.comprehension)
-
-
 class _Syntax(NamedTuple):
     """computed: what is known of the beginning of each name that is computed."""
 
@@ -191,7 +183,6 @@ class _Syntax(NamedTuple):
     imports: frozenset[str]
     computed: frozenset[str]
     calls: frozenset[str]
-    left_by_loops: frozenset[str] = frozenset()
 
 
 @lru_cache(maxsize=4096)
@@ -217,18 +208,7 @@ def _read(source: bytes, package: str) -> _Syntax:
         elif isinstance(node, _DOCUMENTED) and b"__doc__" not in source:
             node.body = node.body[1:] if ast.get_docstring(node) is not None else node.body
     digest = short_digest(ascii(plain_tree(tree)).encode())
-    return _Syntax(digest, frozenset(imports), frozenset(computed), calls, _set_in_loops(tree))
-
-
-def _set_in_loops(node: ast.AST, is_in_loop: bool = False) -> frozenset[str]:
-    if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store) and is_in_loop:
-        return frozenset([node.id])
-    is_of_main = isinstance(node, ast.If) and "__main__" in ast.unparse(node.test)
-    if is_of_main or isinstance(node, _NOT_GLOBAL):
-        return frozenset()
-    is_in_loop |= isinstance(node, ast.For | ast.While)
-    inner = (_set_in_loops(each, is_in_loop) for each in ast.iter_child_nodes(node))
-    return frozenset[str]().union(*inner)
+    return _Syntax(digest, frozenset(imports), frozenset(computed), calls)
 
 
 def absolute_name(name: str, package: str) -> str:

@@ -4,8 +4,8 @@ No source shows them, so they go with a run's code. Another process imports the 
 each variable that differs there. Then it compares again, and warns of what still differs.
 
 What a run changes itself, such as a cache, goes on counting as it was before the run. So does a
-module that only a run has imported. Nothing shows which values a run reads, so all others count,
-unless `FLAME_IGNORES` lists their names.
+module that only a run has imported. All others count, but for unused definitions (`counted_code`)
+and the names in `FLAME_IGNORES`.
 """
 
 import os
@@ -15,12 +15,13 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from functools import cache, partial
 from importlib import import_module
 from io import BytesIO
 from itertools import product
+from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -29,15 +30,30 @@ from pydantic import ConfigDict, with_config
 
 from flame.system.call_cache import memoized
 from flame.system.warning import warn_user
-from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart
+from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart, not_written_out
 from flame.user_code.data_store import MissingData, MissingFile
 from flame.user_code.module_search import Module, Modules
+from flame.user_code.outside_values import (
+    named_arguments,
+    named_packages,
+    named_settings,
+    use_setting,
+)
+from flame.user_code.secret_references import MissingSecret
 from flame.user_code.secrets import ListedNames, Secrets, listed_names
 from flame.user_code.secrets_in_source import note_sources
-from flame.user_code.value_digests import BOOKKEEPING, is_of_script
-from flame.user_code.value_texts import IGNORED, SECRET, ValueText, ValueTexts, shared_names
+from flame.user_code.value_digests import BOOKKEEPING, is_display, is_of_script
+from flame.user_code.value_texts import (
+    DECLARED,
+    IGNORED,
+    SECRET,
+    ValueText,
+    ValueTexts,
+    shared_names,
+)
 
 Texts = dict[str, str]
+OUTSIDE = ""
 _ABSENT = object()
 _FILLED = WeakKeyDictionary[ModuleType, dict[str, tuple[str | None, str | None]]]()
 """For each value that runs have changed, its text before and after them; None if it had none."""
@@ -80,8 +96,13 @@ def needing_all_values() -> Iterator[None]:
 class ModuleValues:
     """texts: by module, in the order of their imports. pickles: of what can travel.
 
-    arguments: the script's command line without its secrets, if a module has parsed that.
+    Both have `outside_values` under the name OUTSIDE.
+
+    arguments: the script's command line without its secrets, if the code parses that.
     data: the files that have the data among the values (`data_pickles`).
+    named: the classes and functions among the values.
+    counted: the digest of each plug-in's counted code. Releases up to 0.15 have none.
+    unused: the definitions and variables that don't count. packages: those whose versions do.
     secrets: what the pickles only refer to. process: the one that had them. Neither is stored.
     """
 
@@ -91,12 +112,27 @@ class ModuleValues:
     secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     process: int | None = None
     data: tuple[str, ...] = ()
+    named: tuple[str, ...] = ()
+    counted: Mapping[str, str] = field(default_factory=dict)
+    unused: tuple[str, ...] = ()
+    packages: tuple[str, ...] = ()
 
     @property
     def record(self) -> Texts:
         """The texts by their whole names, as a run records them."""
         modules = self.texts.items()
-        return {f"{module}.{name}": text for module, its in modules for name, text in its.items()}
+        return {
+            f"{at}.{name}".lstrip("."): text for at, its in modules for name, text in its.items()
+        }
+
+    @property
+    def counted_record(self) -> Texts:
+        """`record`, with a text that equals any other for each unused variable."""
+        unused = tuple(f"{name}." for name in self.unused)
+        return {
+            it: DECLARED if f"{it}.".startswith(unused) else text
+            for it, text in self.record.items()
+        }
 
     def only_compared(self) -> "ModuleValues":
         """Return values that set nothing, so that they needn't be trusted."""
@@ -114,34 +150,58 @@ def values_now(modules: Modules) -> ModuleValues:
     variables = {name: [*_described(modules[name], secrets)] for name in imported}
     texts, pickles, first_names = {}, dict[str, dict[str, bytes]](), dict[int, str]()
     arguments, data = None, DataFiles(secrets, _Pickler)
-    last_samples = {  # by name and id, so that an import of one is known too
-        (variable, id(value))
-        for name, its in variables.items()
-        for variable, value, _ in its
-        if variable in modules[name].left_by_loops and type(value) is not int
-    }
+    held = set[str]()
     for name, its in variables.items():
         found, pickles[name] = Texts(), {}
         for variable, value, described in its:
             found |= described.texts
-            if is_sample := (variable, id(value)) in last_samples:
-                found |= {it: str(ValueText.parse(found[it]).hashed()) for it in described.texts}
+            held |= {it.partition(".")[0] for it in described.named} - {variable.partition(".")[0]}
             if issubclass(type(value), ArgumentParser | Namespace):
                 arguments = [*secrets.without_secrets(sys.argv[1:])]
             if described.can_travel:
                 first = first_names.setdefault(id(value), f"{name}.{variable}")
                 with suppress(Exception):  # then it is only compared
-                    data.find(f"{name}.{variable}", hidden := secrets.hide(name, variable, value))
-                    pair = first, hidden
-                    if is_sample:  # the value itself may be a number that many variables share
-                        data.add(f"{name}.{variable}", pair)
-                    _Pickler(file := BytesIO(), PicklePart(data)).dump(pair)
-                    pickles[name][variable] = file.getvalue()
+                    pickles[name][variable] = _pickle(
+                        first, secrets.hide(name, variable, value), data
+                    )
         _just_described()[sys.modules[name]] = found
         if counted := _as_before_runs(sys.modules[name], found):
             texts[name] = counted
     pickles = {name: pickles[name] for name in texts}
-    return ModuleValues(texts, pickles, arguments, secrets.held, os.getpid(), (*data.files,))
+    files, named = (*data.files,), (*sorted(held),)
+    return ModuleValues(texts, pickles, arguments, secrets.held, os.getpid(), files, named)
+
+
+def with_outside(values: ModuleValues, words: set[str], names: set[str]) -> ModuleValues:
+    """Add the arguments, settings and packages that the counted code has among these names."""
+    texts, pickles = Texts(), dict[str, bytes]()
+    parsed = {name.rpartition(".")[2] for name in values.record if "Namespace" in values.named}
+    flags, settings = named_arguments(words, parsed), dict(named_settings(names))
+    values = replace(values, packages=(*named_packages(names),))
+    if flags is None and not settings:
+        return values
+    data = DataFiles(secrets := Secrets(), _Pickler)
+    ignored = {name.rpartition(".")[2] for _, name in listed_names()}
+    for name, value in {**(flags or {}), **settings}.items():
+        described = ValueTexts(OUTSIDE, name, value, Path.cwd(), secrets)
+        texts |= {name: IGNORED} if name.rpartition(".")[2] in ignored else described.texts
+        if name in settings and described.can_travel:
+            pickles[name] = _pickle(name, secrets.hide(OUTSIDE, name, value), data)
+    return replace(
+        values,
+        texts={**values.texts, OUTSIDE: texts},
+        pickles={**values.pickles, OUTSIDE: pickles},
+        arguments=values.arguments if flags is None else [*secrets.without_secrets(sys.argv[1:])],
+        secrets={**values.secrets, **secrets.held},
+        data=(*values.data, *data.files),
+    )
+
+
+def _pickle(name: str, value: Any, data: DataFiles) -> bytes:
+    for part in not_written_out(value):
+        data.add(name, part)
+    _Pickler(file := BytesIO(), PicklePart(data)).dump((name, value))
+    return file.getvalue()
 
 
 def _just_described() -> dict[ModuleType, Texts]:
@@ -186,6 +246,15 @@ def with_values(values: ModuleValues, modules: Modules) -> Iterator[None]:
             if name in modules and name not in before and _can_import(name, arguments):
                 listed = listed_after(len(sys.modules), len(_SET_HERE))
                 before[name] = _set_values(modules[name], values, listed, load, undo)
+        if stored_arguments is not None:
+            undo.callback(setattr, sys, "argv", sys.argv)
+            sys.argv = [*sys.argv[:1], *stored_arguments]
+        for name, pickled in values.pickles.get(OUTSIDE, {}).items():
+            if values.process != os.getpid():
+                try:
+                    use_setting(name, load(pickled)[0], undo)
+                except KeyError:
+                    _SET_HERE[name] = False
         if lost := lost_values():
             if _NEEDS_ALL.get():
                 raise lost
@@ -231,6 +300,19 @@ def _set_values(
     return texts
 
 
+def variables_of(module: Module) -> dict[str, Any]:
+    return dict(_variables(sys.modules.get(module.name), module.name))
+
+
+def restore(module: Module, texts: Texts, variables: Mapping[str, Any]) -> None:
+    """Set those of some variables again that a new import has changed from these texts."""
+    changed = changed_names(texts, texts_of(module)) if variables else []
+    for name, value in variables.items():
+        if _has_part(name, changed) and not isinstance(value, FunctionType):
+            with suppress(KeyError, AttributeError):  # its module or its class is gone
+                _swap(sys.modules[module.name], name, value)
+
+
 def _is_secret(text: str) -> bool:
     return ValueText.parse(text).rest == SECRET
 
@@ -246,6 +328,15 @@ def _unsure(wanted: Texts, now: Texts) -> list[str]:
         for name, text in wanted.items()
         if text == IGNORED or ValueText.parse(text).may_differ_from(ValueText.parse(now.get(name)))
     ]
+
+
+def scripts_own(name: str) -> Any:
+    """Return the script's progress bar or log file. Stored pickles call this by its name."""
+    if is_display(value := vars(sys.modules["__main__"]).get(name)):
+        return value
+    if _NEEDS_ALL.get():
+        raise LostValues([name])
+    return MissingSecret(name, "run your script again, which has it")
 
 
 def set_by_script() -> list[str]:

@@ -34,13 +34,19 @@ from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart
 from flame.user_code.data_store import locate, mapped, reduce_npz
 from flame.user_code.importer import remember_lines
 from flame.user_code.module_search import is_users
+from flame.user_code.module_values import scripts_own
 from flame.user_code.project_paths import is_project_path, script_folder
 from flame.user_code.recompiler import MissingDefault, Recompiler
 from flame.user_code.script_settings import config_from, resolved_config
 from flame.user_code.secrets import script_secrets
 from flame.user_code.secrets_in_source import without_keys
 from flame.user_code.syntax_trees import note_texts, source_of
-from flame.user_code.value_digests import is_cached_function, is_importable, is_of_script
+from flame.user_code.value_digests import (
+    is_cached_function,
+    is_display,
+    is_importable,
+    is_of_script,
+)
 
 PYTHON = "{}.{}".format(*sys.version_info)
 _NAMESPACE, _TRACKING_ID = 3, -2
@@ -264,6 +270,9 @@ class _ByValue(cloudpickle.Pickler):  # type: ignore[misc]
         if type(value) is CodeType:  # cloudpickle forgets the file, which a traceback needs
             _, arguments = self.dispatch_table[CodeType](value)
             return _code_in_file, (value.co_filename, arguments)
+        script = vars(sys.modules["__main__"]).items() if is_display(value) else ()
+        if name := next((name for name, each in script if each is value), None):
+            return scripts_own, (name,)
         if is_cached_function(value):
             return _cached_function, (value.__wrapped__, value.cache_parameters())
         if (config := resolved_config(value)) is not None:

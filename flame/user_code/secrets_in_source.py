@@ -37,6 +37,7 @@ _TYPED = (
     re.compile(f"(?P<key>{ISSUED.pattern})", re.A),
 )
 _NAME = re.compile(r"""(?<=["'])\w+(?=["'])|(?<=\$)\w+|(?<=\$\{)\w+""")
+_PART = re.compile(r"[^\W\d_]+|\d+")
 _SOURCES: dict[str, str] = {}
 """By module. A value is described alike wherever that is done, so they are kept for the process."""
 
@@ -71,6 +72,19 @@ def named_variables() -> dict[str, str]:
 
 def is_typed(text: str) -> bool:
     return any(text in source for source in _SOURCES.values())
+
+
+def is_written_out(text: str) -> bool:
+    """Whether the sources or the command line have all its words. `run-3` may have a seed too."""
+    parts = {*_PART.findall(text)}
+    new = parts.difference(*map(_parts_of, (*_SOURCES.values(), *sys.argv[1:])))
+    is_seed = len(new) == 1 and re.fullmatch(r"0|[1-9]\d*", *new) and not "".join(parts).isdigit()
+    return not new or bool(is_seed)
+
+
+@lru_cache(maxsize=4096)
+def _parts_of(source: str) -> frozenset[str]:
+    return frozenset(_PART.findall(source))
 
 
 def typed_keys() -> frozenset[str]:

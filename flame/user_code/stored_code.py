@@ -19,7 +19,6 @@ If the run was moved, paths that are relative to a module's `__file__` start in 
 import os
 from contextlib import suppress
 from dataclasses import replace
-from functools import lru_cache
 from hashlib import blake2b
 from pathlib import Path
 from typing import Any
@@ -128,16 +127,6 @@ def made_with(run: Path) -> tuple[str, str | None] | None:
     return None
 
 
-@lru_cache(1 << 14)
-def digests_in(run: Path) -> frozenset[tuple[str, str]]:
-    """Return a run's plug-ins and modules by name. A study asks before each of its runs."""
-    with suppress(OSError, ValueError, LookupError, TypeError, AttributeError):
-        index = orjson.loads((run / FOLDER / INDEX).read_bytes())
-        modules = ((name, entry["digest"]) for name, entry in index["modules"].items())
-        return frozenset([*index["sources"].items(), *modules])
-    return frozenset()
-
-
 def _read_module(run: Path, name: str, index: dict[str, Any]) -> Module:
     if Path(name).name != name or not all(name.split(".")):
         raise KeyError(name)
@@ -184,7 +173,7 @@ def _read_cells(folder: Path, entry: dict[str, Any], project: str) -> PickledCla
 
 
 def _values_as_json(code: Code) -> bytes:
-    if not (code.values and code.values.texts):
+    if not (code.values and (code.values.texts or code.values.counted)):
         return b""
     return _VALUES.dump_json(code.values, exclude={"secrets", "process"}, exclude_defaults=True)
 

@@ -23,7 +23,7 @@ from flame.system import import_snapshot
 from flame.user_code.module_search import plain_tree
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
-_PLAIN_DECORATOR = re.compile(
+PLAIN_DECORATOR = re.compile(
     r"(\w+\.)*(staticmethod|classmethod|(cached_)?property|setter|(lru_)?cache|contextmanager"
     r"|abstractmethod|override|no_grad|inference_mode)(\(.*\))?"
 )
@@ -44,11 +44,14 @@ def source_of(code: CodeType) -> str | None:
 
 def syntax_of(code: CodeType) -> tuple[str, tuple[str, ...]] | None:
     """Return the tree as a text, and apart from it its strings, which may be paths or keys."""
-    if code not in _FOUND and (text := source_of(code)) is not None:
-        nodes = [node for node in _functions_in(text) if _is_node_of(code, node)]
-        if nodes:  # of nested lambdas, the outer one comes first
-            _FOUND[code] = _described(nodes[0])
+    if code not in _FOUND and (node := node_of(code)) is not None:
+        _FOUND[code] = _described(node)
     return _FOUND.get(code)
+
+
+def node_of(code: CodeType) -> Function | None:
+    """Of nested lambdas, the outer one comes first."""
+    return next((it for it in _functions_in(source_of(code) or "") if _is_node_of(code, it)), None)
 
 
 def codes_in(text: str, file: str = "", flags: int = 0) -> list[CodeType]:
@@ -142,7 +145,7 @@ class Unannotated(ast.NodeTransformer):
                 self._is_in_class = True
             case ast.FunctionDef() | ast.AsyncFunctionDef():
                 decorators = map(ast.unparse, getattr(node, "decorator_list", ()))
-                self._is_decorated = not all(map(_PLAIN_DECORATOR.fullmatch, decorators))
+                self._is_decorated = not all(map(PLAIN_DECORATOR.fullmatch, decorators))
                 self._is_in_class = False
                 node.returns = node.returns if self._is_decorated else None
             case ast.arg() if not self._is_decorated:

@@ -20,6 +20,7 @@ from contextlib import contextmanager
 from dataclasses import MISSING, fields, is_dataclass
 from enum import Enum
 from functools import cached_property, lru_cache
+from io import IOBase
 from itertools import filterfalse, islice, zip_longest
 from pathlib import Path
 from types import CodeType, FunctionType, MappingProxyType, ModuleType
@@ -56,6 +57,10 @@ type Known = dict[int, tuple[Any, bytes]]
 LOCAL = "<locals>"
 _ATOMS = (type(None), bool, int, float, complex, str, type(...))
 BOOKKEEPING = ("_abc_impl", "model_config", "model_fields", "model_computed_fields")
+_DISPLAYS = (
+    *("tqdm.", "rich.progress.", "rich.console.", "_csv.writer", "csv.DictWriter"),
+    *("tensorboardX.", "torch.utils.tensorboard.", "wandb.sdk.wandb_run."),
+)
 
 
 class NotCopied(Misfit):
@@ -82,6 +87,13 @@ def names_a_copy(module: str, name: str) -> bool:
 def is_importable(definition: Any) -> bool:
     """Whether a class or a function can be found by its module and name."""
     return not is_of_script(definition) and "<" not in definition.__qualname__
+
+
+def is_display(value: Any) -> bool:
+    """Whether it is a progress bar, a tracker, or a file that is only written."""
+    if isinstance(value, IOBase):
+        return not (value.closed or value.readable())
+    return any(f"{it.__module__}.{it.__name__}".startswith(_DISPLAYS) for it in type(value).__mro__)
 
 
 def is_cached_function(value: Any) -> bool:
@@ -123,6 +135,11 @@ class ValueDigest:
             if id(each) not in self._known:
                 digest = self._of([digest, getattr(each, "__qualname__", None), each])
         self.digest = digest.hex()
+
+    @property
+    def met(self) -> list[Any]:
+        """The objects that the digest has, but for numbers and texts."""
+        return [value for value, _ in self._known.values()]
 
     def of_part(self, value: Any) -> str:
         """Return the digest of one of its `variables`."""
@@ -195,6 +212,8 @@ class ValueDigest:
             self._declared.append(validation)
 
     def _parts_of_object(self, value: Any) -> Iterator[Any]:
+        if self._folder and is_display(value):
+            return
         if is_flames_model(value):  # a setting that a release adds must change nothing
             entries = entries_of(value) or {}
             yield from (type(value), entries, value.model_fields_set & entries.keys())
@@ -216,6 +235,8 @@ class ValueDigest:
         )
         yield (name_in_digests(library), known_by) if library else code
         yield from (function.__defaults__, function.__kwdefaults__, vars(function))
+        if function.__defaults__ and is_of_script(function):
+            self.variables[f"defaults of {function.__qualname__}"] = function.__defaults__
         steps = [] if library else [*_instructions(code)]
         for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
             try:

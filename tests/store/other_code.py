@@ -4,11 +4,18 @@ import shutil
 from contextlib import contextmanager
 from unittest.mock import patch
 
+from flame.launch.resumption import reuse_decision
 from flame.store import flame_code
 from flame.system import flame_source
 from flame.system.flame_source import ROOT, running_source
 
 POLICY = "flame/policies/rate/felix.py"
+
+
+def vouch_for_all(monkeypatch):
+    """Act as a user who gives each mark."""
+    found = reuse_decision.change_since
+    monkeypatch.setattr(reuse_decision, "change_since", lambda *its: found(*its)._replace(mark=""))
 
 
 @contextmanager

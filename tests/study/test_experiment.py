@@ -17,7 +17,7 @@ from flame.errors import ComparisonWarning
 from flame.launch.preflight import findings
 from flame.store.rundir import RunDir
 from tests.refusals import assert_refused
-from tests.store.other_code import edited_flame
+from tests.store.other_code import edited_flame, vouch_for_all
 from tests.waiting import COMMAND_S, wait_until
 
 SHARED = {"clients": 6, "buffer_size": 3, "concurrency": 3, "stop": {"rounds": 3}}
@@ -91,7 +91,7 @@ def test_tuning_the_problem_itself_is_doubted():
 
 @pytest.mark.slow
 def test_runs_of_other_code_are_named_and_made_again_on_request(monkeypatch):
-    monkeypatch.setenv("FLAME_KEEP_OUTDATED", "1")
+    vouch_for_all(monkeypatch)
 
     def tuned(**more):
         tune = {"grid": {"method.lr": [0.1]}}

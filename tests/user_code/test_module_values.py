@@ -237,7 +237,7 @@ def test_a_table_names_an_imported_flag_once_and_no_name_that_follows_the_seed(o
     import_module("chosen").args = options.args
     for options.args.attackers, lr in (3, 0.1), (0, 0.2):
         for seed in (1, 2):
-            options.args.name = f"run1-seed{seed}"
+            options.args.name = f"width1-seed{seed}"
             study([seed], method={"lr": lr})
     assert library.open_runs().table().notes == [
         "the rows have other values of `options.args.attackers` (3 and 0)"
@@ -287,12 +287,12 @@ def test_a_table_names_the_values_that_differ_between_its_columns(options):
 
 
 def test_a_secret_from_elsewhere_is_known_by_its_name(options):
-    options.args.wandb_key, options.PASSWORD, options.PAD_TOKEN = "k3y" * 6, "it's mine", "<pad>"
+    options.args.wandb_key, options.PASSWORD, options.PAD_TOKEN = "k3y" * 6, "it's mine", "<rate>"
     options.SERVICES = [{"GITHUB_TOKEN": "t0ken" * 8}]
     [run] = study()
     values = origin_of(RunDir(run)).values
     assert values["options.args.wandb_key"][0] == values["options.PASSWORD"][0] == "#"
-    assert values["options.PAD_TOKEN"] == "'<pad>'"
+    assert values["options.PAD_TOKEN"] == "'<rate>'"
     assert files_with("k3y" * 6, "it's mine", "t0ken" * 8) == []
 
 

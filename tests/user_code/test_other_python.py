@@ -17,6 +17,7 @@ from flame.user_code.code_copy import EARLIER_SOURCES
 from flame.user_code.script_classes import PickledClasses
 from flame.user_code.value_digests import ValueDigest
 from tests.archives import unpack
+from tests.store.other_code import vouch_for_all
 from tests.user_code.conftest import model_of, script
 from tests.waiting import EVENT_S
 
@@ -176,12 +177,10 @@ def test_a_run_of_python_3_11_resumes_and_forks(old, flame):
 def test_the_script_of_such_runs_resumes_keeps_or_replaces_them(old, kernel, monkeypatch):
     text = (HERE / "scripted.py").read_text().partition("if __name__")[0]
     asked, (whole, cut) = script(kernel, text).condition(5), old
-    assert library.run(asked, runs="cut", resume=True).path == cut
-    with monkeypatch.context() as patch:
-        patch.setenv("FLAME_KEEP_OUTDATED", "1")
-        assert library.run(asked, runs="whole", resume=True).path == whole
     with pytest.warns(UserWarning, match="didn't record which files"):
         assert_same_weights(library.run(asked, runs="whole", resume=True).path, whole)
+    vouch_for_all(monkeypatch)
+    assert library.run(asked, runs="cut", resume=True).path == cut
     table = library.open_runs("whole").table()
     assert (table.frame.height, table.notes[0]) == (1, "runs left out: 1 replaced by later ones")
 

@@ -1,6 +1,7 @@
 """A run is reused only if the files and variables that its code has read are unchanged."""
 
 import json
+import re
 import shutil
 import sqlite3
 import sys
@@ -444,16 +445,19 @@ def as_of_0_14(run):
 def test_a_run_without_a_record_is_made_once_more_unless_it_is_to_be_kept(write, monkeypatch):
     define("return text()")
     old = as_of_0_14(go_on())
-    monkeypatch.setenv("FLAME_KEEP_OUTDATED", "1")
-    assert go_on() == old
-    monkeypatch.delenv("FLAME_KEEP_OUTDATED")
-    with pytest.warns(UserWarning, match="didn't record which files.*`FLAME_KEEP_OUTDATED=1`"):
+    with pytest.warns(UserWarning, match="didn't record which files.*`FLAME_KEEP=") as said:
         new = go_on()
     assert old != new == go_on()
     assert library.open_runs().table(metrics=["time"]).notes[0] == REPLACED
     monkeypatch.setenv("INTERRUPT", "1")
     cut = as_of_0_14(go_on(rounds=6, seed=2))
+    monkeypatch.setenv("INTERRUPT", "1")
+    with pytest.warns(UserWarning, match="didn't record which files"):
+        again = go_on(rounds=6, seed=2)
+    assert again != cut
+    shutil.rmtree(again)
+    monkeypatch.setenv("FLAME_KEEP", re.search("KEEP=(\\w+)", str(said[0].message))[1])
     assert go_on(rounds=6, seed=2) == cut
     assert RunDir(cut).verdict.verdict == "COMPLETED"
-    with pytest.warns(UserWarning, match="didn't record which files"):  # of its first part
-        assert go_on(rounds=6, seed=2) != cut
+    monkeypatch.delenv("FLAME_KEEP")
+    assert go_on(rounds=6, seed=2) == cut

@@ -147,9 +147,13 @@ def test_the_processes_of_a_real_run_get_the_secrets_and_the_other_entries(start
 def test_a_script_hears_which_value_has_cost_a_run(start, caplog):
     for first in "12":
         library.run(start("--first", first), resume=True)
-    assert caplog.messages[-1].endswith(
-        "it had other values of `args.first` (1 and 2); if they change no result, list them in"
-        " `FLAME_IGNORES`"
+    assert (
+        caplog.messages[-1]
+        .partition(". Computing")[0]
+        .endswith(
+            "it had other values of `args.first` (1 and 2); if they change no result, list them in"
+            " `FLAME_IGNORES`"
+        )
     )
     assert library.open_runs().table().notes == [
         "the rows have other values of `args.first` (1 and 2)"
@@ -297,7 +301,7 @@ def test_named_variables_and_typed_keys_are_not_stored_but_settings_are(named, f
 @pytest.mark.slow
 @pytest.mark.parametrize("named", ["module"], indirect=True)
 def test_the_copy_of_a_module_gets_its_keys_from_the_file(named, flame):
-    Path("named.py").write_text(NAMED + "edited = True")
+    Path("named.py").write_text(NAMED + "edited = bool(1)")
     Path("use keys").touch()
     with pytest.warns(UserWarning, match="you have edited"):
         assert library.run(RunDir(named).repeatable).verdict == "COMPLETED"

@@ -21,7 +21,7 @@ from flame.errors import LEFT_OUT, ConfigError, TelemetryError
 from flame.runtime.compute.executors import fork_server, without_main
 from flame.store.rundir import RunDir
 from flame.store.tuning_winners import Winner, Winners
-from flame.user_code import stored_code
+from flame.user_code import secrets_in_source, stored_code
 from flame.user_code.data_pickles import data_in
 from flame.user_code.script_classes import PickledClasses
 from flame.user_code.secrets import Secrets, is_named_as_secret
@@ -161,7 +161,8 @@ def test_no_marker_is_in_a_run_or_in_what_is_made_of_it(clinic, kind):
     real, sim = (run_of(clinic(kind), world).path for world in ("real", "sim"))
     Path("ward").write_text("another")
     other = run_of(clinic(kind), seed=2).path
-    assert SETTING in " ".join(flame.open_runs().table().notes)
+    notes = " ".join(flame.open_runs().table().notes)
+    assert ("WARD" in notes, SETTING in notes) == (True, kind != "module")
 
     command("export", "curve", "runs", "--out", "shared")
     command("export", "trace", real, sim, "--out", "shared/trace.json")
@@ -242,6 +243,7 @@ def test_a_stored_tuning_names_only_the_type_of_an_error(tmp_path):
 def test_curve_files_tell_other_values_but_not_those_of_the_seed(project, values, are_other):
     settings = {"baseline": "fedavg", "task": "task:Mine", **SMALL}
     flame.Condition(**settings)  # this imports the modules
+    secrets_in_source._SOURCES["script"] = values
     for seed in (1, 2):
         vars(sys.modules["models"]).update(eval(values.format(seed=seed)))
         last = flame.run(flame.Condition(seed=seed, **settings))

@@ -40,9 +40,10 @@ from flame.launch.resumption.reuse_decision import (
     with_uncompared,
 )
 from flame.launch.resumption.run_request import RunRequest
+from flame.store.files.kept_versions import kept_origin
 from flame.store.files.run_marks import is_of_sweep
 from flame.store.identity import compare
-from flame.store.provenance import origin_of, origin_of_code
+from flame.store.provenance import origin_of_code
 from flame.study.planned_runs import PlannedRun
 from flame.system.call_cache import one_call
 from flame.tasks import Text
@@ -163,7 +164,7 @@ def _find_missing(
 def _name_other_values(stored: Sequence[PlannedRun]) -> None:
     """Without `--yes`, the figures show the stored runs all the same."""
     found = (
-        compare(origin_of(each.done), origin_of_code(code_with_values(each.condition)))
+        compare(kept_origin(each.done), origin_of_code(code_with_values(each.condition)))
         for each in stored
         if each.done and each.condition.external
     )

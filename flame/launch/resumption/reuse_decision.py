@@ -1,9 +1,9 @@
 """The one decision on a requested run: keep, resume, extend, wait or compute.
 
-A stored run counts if it has the fingerprint of the request, can serve in its world
-(`flame.store.arms`), and was computed from today's values, data and frozen weights
-(`flame.store.identity`). The files and variables that its code has read must be unchanged too
-(`flame.user_code.inputs.changed_inputs`), and so must flame's source within a release. A run of
+A stored run counts if it has the settings of the request, can serve in its world
+(`flame.store.arms`), and was computed from today's data and frozen weights
+(`flame.store.identity`). The user's code, values and inputs must be unchanged too, and so must
+flame's source within a release, unless the user vouches for the change (`run_changes`). A run of
 another release counts with a note, unless that has corrected it, or the user has asked to make it
 again. No function of an algorithm is called for this.
 """
@@ -12,6 +12,8 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, replace
+from datetime import timedelta
+from math import ceil
 from pathlib import Path
 from typing import Literal
 
@@ -22,30 +24,39 @@ from flame.folders import LASTING_STATE
 from flame.launch.final_evaluation import lacks_last_score, score_last_model
 from flame.launch.folder.lease import Holder, holder, is_silent
 from flame.launch.folder.leftover_processes import trace
+from flame.launch.preflight.data_comparison import differences_in_data
 from flame.launch.preflight.preparation import PreparedRun, prepare, with_scripts_precision
 from flame.launch.preflight.trial.runner import until_a_write
 from flame.launch.resumption.changed_defaults import with_former_defaults
 from flame.launch.resumption.continuation_rules import other_precision
+from flame.launch.resumption.run_changes import change_since
 from flame.launch.resumption.run_request import RunRequest, StoredRuns
 from flame.policies.aggregate import DpMean
 from flame.runtime.storage.checkpoint import NAME as CHECKPOINT
 from flame.store.arms import is_finished
 from flame.store.files.caveats import accident_of
+from flame.store.files.kept_versions import OF_THE_CODE, add_version
 from flame.store.files.worker_reads import may_have_read
-from flame.store.flame_code import CodeEdits
-from flame.store.identity import Differences, compare, draws_of, edited_modules
-from flame.store.provenance import FIRST_RECORDING, flame_edits, not_recorded, origin_of, record_of
+from flame.store.flame_code import CodeEdits, todays_code
+from flame.store.identity import Differences, compare, draws_of
+from flame.store.provenance import (
+    FIRST_RECORDING,
+    Origin,
+    flame_edits,
+    not_recorded,
+    origin_of,
+    record_of,
+)
 from flame.store.run_differences import OTHER_CODE
 from flame.store.rundir import RunDir, UntrustedCode, describe_corrections
-from flame.store.variable_differences import other_values
 from flame.system.call_cache import memoized, one_call
-from flame.user_code.inputs.changed_inputs import InputChanges, InputsNow
+from flame.system.warning import Notice
+from flame.tasks.task import TaskWarning
+from flame.user_code.module_search import short_digest
 from flame.user_code.module_values import named
-from flame.user_code.secrets import IGNORES
 
 Action = Literal["keep", "resume", "extend", "wait", "compute"]
 OpenTask = Callable[[RunRequest], AbstractContextManager[PreparedRun]]
-IF_HARMLESS = f"if they change no result, list them in `{IGNORES}`"
 UNTRUSTED = (
     "was begun with another home folder. If it is yours, stop now and allow its code with"
     f" `flame replay RUN --trust-code`; {LASTING_STATE}"
@@ -53,8 +64,8 @@ UNTRUSTED = (
 UNCHECKED = "counts, but its data can't be checked"
 REFUSED = "was made with a mistake that flame now refuses"
 SPENT_TWICE = "epsilon doesn't add up both runs, unless you go on with `start_from`"
-KEEP = "FLAME_KEEP_OUTDATED"
-"""It keeps runs whose inputs can't be compared, and those from before an edit of flame."""
+KEEP = "FLAME_KEEP"
+"""The variable with the marks of the changes for which the user vouches."""
 UNCHANGED = "ended with the same settings, code and data"
 REASONS: dict[Action, str] = {
     "keep": f"is kept, because it {UNCHANGED}",
@@ -72,6 +83,7 @@ class Decision:
     doubts: why a new run may have other results. remarks: what changes at most the last bits.
     uncompared: the user's variables that may have changed, but cost no run.
     holder: whom to wait for.
+    mark: what keeps the run after all (`run_changes`). wall_s: how long that has taken.
     """
 
     action: Action = "compute"
@@ -82,6 +94,8 @@ class Decision:
     remarks: Sequence[str] = ()
     uncompared: Sequence[str] = ()
     holder: Holder | None = None
+    mark: str = ""
+    wall_s: float = 0.0
 
     @classmethod
     def to_use(cls, action: Action, run: RunDir) -> "Decision":
@@ -112,6 +126,19 @@ def with_uncompared(line: str, names: Sequence[str]) -> str:
     return f"{line}; not compared, and perhaps changed: `{'`, `'.join(dict.fromkeys(names))}`"
 
 
+def notice_of(subject: str, decisions: Sequence[Decision]) -> Notice:
+    """Tell the user of runs that one change costs, and how to keep them."""
+    first, marks = decisions[0], "".join(dict.fromkeys(each.mark for each in decisions))
+    took = timedelta(seconds=ceil(sum(each.wall_s for each in decisions)))
+    them = "them" if decisions[1:] else "it"
+    text = (
+        f"{subject} {first.reason}. {f'Computing {them} took {took}. ' if took else ''}"
+        f"If the change affects no result, stop now, and keep {them} by repeating this once with"
+        f" `{KEEP}={marks}` in the environment"
+    )
+    return Notice(text, TaskWarning if first.is_unexpected else None, is_urgent=True)
+
+
 @contextmanager
 def opening_task(request: RunRequest) -> Iterator[PreparedRun]:
     with prepare(request.condition, request.world) as prepared:
@@ -134,7 +161,7 @@ def decide(request: RunRequest, open_task: OpenTask | None = opening_task) -> De
             if (decision := judge(run, offer, request, open_task)).action != "compute":
                 return decision
             refused.append(decision)
-    return refused[0] if refused else _without_equal_code(request)
+    return refused[0] if refused else _after_upgrade(request)
 
 
 def _offers(request: RunRequest) -> Iterator[tuple[RunDir, Decision]]:
@@ -144,12 +171,16 @@ def _offers(request: RunRequest) -> Iterator[tuple[RunDir, Decision]]:
         with suppress(TelemetryError):
             offers.append((run, _offer(run)))
 
-    def rank(offered: tuple[RunDir, Decision]) -> tuple[int, int]:
+    def rank(offered: tuple[RunDir, Decision]) -> tuple[int, bool, int]:
         run, offer = offered
         unsure = []
         with suppress(TelemetryError):
             unsure = compare(origin_of(run), request.origin).uncompared
-        return ("keep", "wait", "resume", "compute").index(offer.action), len(unsure)
+        return (
+            ("keep", "wait", "resume", "compute").index(offer.action),
+            run.run_fp != request.fingerprint,
+            len(unsure),
+        )
 
     yield from sorted(offers, key=rank) if len(offers) > 1 else offers
     for run in request.shorter_runs():
@@ -172,24 +203,18 @@ def judge(
     run: RunDir, offer: Decision, request: RunRequest, open_task: OpenTask | None
 ) -> Decision:
     """Return the offer with what the user should know, or else why the run doesn't count."""
-    values, record = compare(replace(origin_of(run), modules=None), request.origin), record_of(run)
-    read = (
-        InputsNow(request.runs, request.code).changes(record)
-        if record
-        else InputChanges([], [], [])
-    )
-    values.inputs += read.findings
-    if values.inputs:
-        return Decision.to_replace(run, f"had {values}; {IF_HARMLESS}", is_unexpected=True)
+    record = record_of(run)
+    change = change_since(run, record, request, _doubts(run, request, record is not None))
+    if run.corrections and offer.action not in ("wait", "compute"):
+        return _after_correction(run, request, is_begun=offer.action != "keep")
+    if request.rerun_outdated and flame_edits(run) and offer.action not in ("wait", "compute"):
+        return Decision.to_replace(run, f"was {OTHER_CODE}")
+    if change.why and change.mark not in os.environ.get(KEEP, "") + "".join(request.marks):
+        refusal = Decision.to_replace(run, change.why, is_unexpected=not change.is_edit)
+        mark = "" if offer.action in ("wait", "compute") else change.mark
+        return replace(refusal, mark=mark, wall_s=run.verdict.wall_s if run.verdict else 0.0)
     if offer.action in ("wait", "compute"):
         return offer
-    if request.rerun_outdated and flame_edits(run):
-        return Decision.to_replace(run, f"was {OTHER_CODE}")
-    if run.corrections:
-        return _after_correction(run, request, is_begun=offer.action != "keep")
-    if (why := _outdated(run, offer.action, record is not None)) and os.environ.get(KEEP) != "1":
-        remedy = f"to keep it, set the environment variable `{KEEP}=1`"
-        return Decision.to_replace(run, f"{why}; {remedy}", is_unexpected=True)
     precision = other_precision(run, with_scripts_precision(request.world))
     if precision and offer.action != "keep":
         return Decision.to_replace(run, precision, is_unexpected=True)
@@ -207,29 +232,34 @@ def judge(
         ):
             if score_last_model(run.path, prepared, is_kept=True):
                 return Decision.to_replace(run, "had a last model with NaN outputs")
+    if change.version and open_task:
+        add_version(run.path, change.version)
     accident = accident_of(run) if offer.action == "keep" else None
     accident = accident and f"{accident}; delete its folder to make it again"
     return replace(
         offer,
         doubts=[*filter(None, [precision, accident])],
         remarks=found.remarks if offer.action == "keep" else (),  # a run that goes on says them
-        uncompared=[*values.uncompared, *found.uncompared, *read.unsure],
+        uncompared=[*change.uncompared, *found.uncompared],
     )
 
 
-def _outdated(run: RunDir, action: Action, has_record: bool) -> str | None:
+def _doubts(run: RunDir, request: RunRequest, has_record: bool) -> dict[str, str]:
+    """Return why a run may be outdated although no input is known to differ, each by a digest."""
+    found, remote = {}, run.world.joining if has_record and is_finished(run) else ()
     if files := flame_edits(run).files:
-        return f"was made before an edit of {CodeEdits(files=files)}"
-    remote = run.world.joining if has_record and action != "resume" else ()
+        today = short_digest(ascii(todays_code().marks).encode())
+        found[today] = f"was made before an edit of {CodeEdits(files=files)}"
     if workers := may_have_read(run.path, remote):
-        return f"may rest on files or variables of {named(workers)}, whose host isn't checked"
-    if has_record or not run.condition.external:
-        return None
-    if run.release >= FIRST_RECORDING:
-        return "has no whole record of the files and variables that your code has read"
-    if action != "resume":
-        return "is of a release that didn't record which files and variables your code reads"
-    return None
+        why = f"may rest on files or variables of {named(workers)}, whose host isn't checked"
+        found["workers"] = why
+    if run.condition.external and not has_record:
+        found["inputs"] = (
+            "has no whole record of the files and variables that your code has read"
+            if run.release >= FIRST_RECORDING
+            else "is of a release that didn't record which files and variables your code reads"
+        )
+    return found
 
 
 def _needs_trust(run: RunDir) -> bool:
@@ -246,15 +276,14 @@ def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> tupl
 
     Also returns any other reason why the run doesn't count.
     """
-    before = replace(
-        origin_of(run), values=None, script_values={}, flame=(), extends=None, baseline=None
-    )
+    of_code = {name: getattr(Origin(), name) for name in OF_THE_CODE}
+    before = replace(origin_of(run), flame=(), extends=None, baseline=None, **of_code)
 
     def compared() -> tuple[Differences, str]:
         try:
             with open_task(request) as prepared:
                 if not prepared.open_sparingly():
-                    return prepared.differences_in_data(before), ""
+                    return differences_in_data(prepared.condition, before), ""
                 found = compare(before, prepared.origin_beside(before))
                 other = REFUSED if is_outdated and prepared.mistakes else ""
         except (ConfigError, TelemetryError) as error:
@@ -270,22 +299,6 @@ def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> tupl
         return found, fault
     remark = f"is of an earlier release, which didn't record {missing}"
     return replace(found, remarks=[*found.remarks, remark]), fault
-
-
-def _without_equal_code(request: RunRequest) -> Decision:
-    """Say what has given the same settings another fingerprint, if a stored run has them."""
-    for run in request.runs_of_any_code() if request.code.sources else ():
-        with suppress(TelemetryError):
-            before = origin_of(run)
-            if files := edited_modules(before, request.origin):
-                return Decision.to_replace(run, f"had other code in {files}")
-            if request.code.cells and run.code and run.code.sources != request.code.sources:
-                values = other_values(before, request.origin, of_script=True)
-                if run.release < FIRST_RECORDING and _needs_trust(run):  # to compare its classes
-                    return Decision.to_replace(run, UNTRUSTED, is_unexpected=True)
-                why = f"{values}; {IF_HARMLESS}" if values else "other code in the script"
-                return Decision.to_replace(run, f"had {why}")
-    return _after_upgrade(request)
 
 
 def _after_upgrade(request: RunRequest) -> Decision:

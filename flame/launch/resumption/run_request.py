@@ -4,7 +4,7 @@ import os
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
@@ -16,25 +16,24 @@ from flame.config.plug_in_code import (
     code_of,
     code_with_values,
     run_fp_with,
-    with_digests,
+    with_sources,
 )
 from flame.config.stop_rules import STOPPED_EARLY, StopRules
 from flame.config.world import World
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.resumption.continuation_rules import EXTENDABLE, stops_later, with_stop
-from flame.policies.plugins import outside
-from flame.store.arms import can_serve, is_finished
+from flame.store.arms import can_serve
 from flame.store.identity import settings_without_code
-from flame.store.provenance import Origin, origin_of, origin_of_code
+from flame.store.provenance import Origin, origin_of, origin_of_code, record_of
 from flame.store.rundir import RunDir, RunName, named_like_runs
 from flame.store.variable_differences import other_readable_values
 from flame.system.call_cache import memoized, one_call
 from flame.system.quoting import name_part
-from flame.user_code.annotation_changes import reannotated
-from flame.user_code.code_copy import EARLIER_SOURCES, Code, copied_source, module_of, module_source
+from flame.user_code.code_copy import EARLIER_SOURCES, Code, copied_source, module_of
+from flame.user_code.inputs.recorder import ignored_names
 from flame.user_code.project_paths import script_folder
 from flame.user_code.script_classes import PYTHON, PickledClasses
-from flame.user_code.stored_code import digests_in, is_trusted, made_with
+from flame.user_code.stored_code import is_trusted, made_with
 from flame.user_code.value_digests import names_a_copy
 
 SHORTER = (*EXTENDABLE, "CONVERGED", STOPPED_EARLY, "STALLED")
@@ -49,6 +48,7 @@ class RunRequest:
     rerun_outdated: no run counts that other code of flame made.
     any_run_set: runs of other experiments count too, as they do for a point of a grid.
     may_extend: it will be made where the shorter runs are.
+    marks: those of the changes for which the user has vouched at a terminal.
     """
 
     condition: Condition
@@ -58,6 +58,7 @@ class RunRequest:
     rerun_outdated: bool = False
     any_run_set: bool = False
     may_extend: bool = True
+    marks: set[str] = field(default_factory=set, compare=False)
 
     @cached_property
     def code(self) -> Code:
@@ -74,7 +75,7 @@ class RunRequest:
         return run_fp_with(self.condition, self.code)
 
     def equal_runs(self) -> list[StoredRun]:
-        """Return the runs with its settings and its code, the last wanted one first."""
+        """Return the runs with its settings and files, and any code, the last wanted one first."""
         return self._with_its_kernels(self._runs_that(self._is_equal, self.any_run_set))
 
     def shorter_runs(self) -> list[StoredRun]:
@@ -84,8 +85,7 @@ class RunRequest:
 
     def runs_of_any_code(self) -> list[StoredRun]:
         """Return the runs with its settings, the last wanted one first."""
-        settings = settings_without_code(self.condition)
-        return self._runs_that(lambda run: run.settings == settings)
+        return self._runs_that(lambda run: run.settings == self._settings)
 
     def namesakes(self) -> list[StoredRun]:
         """Return the runs with its baseline and seed, the last wanted one first."""
@@ -111,16 +111,20 @@ class RunRequest:
         return [run for run in runs if has_kernels_of(self.condition, run.condition)]
 
     def _is_equal(self, run: StoredRun) -> bool:
-        # A run that went on after a move of the script could get wrong paths.
-        return self.fingerprint in (run.run_fp, self._todays_fp(run, may_move=is_finished(run)))
+        if self.fingerprint == run.run_fp:
+            return True
+        is_alike = self.code.sources and run.settings == self._settings
+        return bool(is_alike) and self.fingerprint == self._todays_fp(run)
 
-    def _todays_fp(self, run: StoredRun, *, may_move: bool) -> str:
-        """Return the fingerprint that a run has with today's digests of its classes."""
-        is_linked = any(each.source in self.code.same_sources for each in outside(run.condition))
-        if not is_linked or run.changed_files():
-            return run.run_fp
-        same = same_sources(run, self.code, may_move=may_move)
-        return run.run_fp_as(with_digests(run.condition, same))
+    @cached_property
+    def _settings(self) -> str:
+        return settings_without_code(self.condition)
+
+    def _todays_fp(self, run: StoredRun) -> str:
+        """Return the fingerprint that a run would have with today's code."""
+        condition = with_sources(run.condition, self.code.sources)
+        is_own = condition is run.condition or run.changed_files()
+        return run.run_fp if is_own else run.run_fp_as(condition)
 
     def _is_shorter(self, run: StoredRun) -> bool:
         stop = run.condition.stop
@@ -131,7 +135,7 @@ class RunRequest:
 
     def _fits_with(self, stop: StopRules, run: StoredRun) -> bool:
         key = self.fingerprint, stop.model_dump_json()
-        return self._todays_fp(run, may_move=False) == memoized(
+        return self._todays_fp(run) == memoized(
             key, lambda: run_fp_with(with_stop(self.condition, stop), self.code)
         )
 
@@ -199,7 +203,7 @@ class StoredRuns:
 # their functions is called. New runs record the digests that were found, so that tables give all
 # one row.
 #
-# The same goes for a module that has only got other annotations (`annotated_modules`).
+# The same goes for a run from before `FLAME_IGNORES` has listed a variable of the script.
 
 
 @one_call()
@@ -207,14 +211,11 @@ def note_earlier_sources(condition: Condition, runs: Path) -> None:
     """Let the `Code` of a condition have the other digests of its classes among some runs."""
     with CODE_LOCK:
         code = code_of(condition)
-    if {*code.sources.values()} <= {*code.same_sources.values()}:
+    if code.cells is None or {*code.sources.values()} <= {*code.same_sources.values()}:
         return
 
     def note() -> None:
-        others = [*_with_edited_modules(runs, code)]
-        if code.cells is not None:
-            others += memoized((_made_otherwise, runs), lambda: [*_made_otherwise(runs)])
-        for run in others:
+        for run in memoized((_made_otherwise, runs), lambda: [*_made_otherwise(runs)]):
             for its, todays in same_sources(run, code).items():
                 EARLIER_SOURCES[todays].add(its)
 
@@ -222,23 +223,20 @@ def note_earlier_sources(condition: Condition, runs: Path) -> None:
 
 
 def same_sources(run: RunDir, code: Code, *, may_move: bool = True) -> dict[str, str]:
-    """Return today's digest for each other one that the run has of the same class or module.
+    """Return today's digest for each other one that the run has of the same class.
 
     may_move: also if the paths are the same, and only the script is elsewhere.
     """
     with suppress(TelemetryError):
-        if (stored := run.code) is None:
-            return {}
-        same = reannotated(stored.modules, code.modules)
-        for where, its in stored.sources.items() if same or _is_made_otherwise(run) else ():
-            if (todays := code.sources.get(where, its)) == its:
-                continue
-            if not names_a_copy(module_of(where), where):
-                is_same = bool(same) and module_source(where, its, stored.modules) == todays
-            else:
-                is_same = todays in _sources_of_class(run, where, code, may_move=may_move)
-            same |= {its: todays} if is_same else {}
-        return same
+        ignored = record.ignored if (record := record_of(run)) else ()
+        if run.code and (_is_made_otherwise(run) or {*ignored_names()} - {*ignored}):
+            return {
+                its: todays
+                for where, its in run.code.sources.items()
+                if names_a_copy(module_of(where), where)
+                and (todays := code.sources.get(where, its)) != its
+                and todays in _sources_of_class(run, where, code, may_move=may_move)
+            }
     return {}
 
 
@@ -248,17 +246,6 @@ def _sources_of_class(run: RunDir, where: str, code: Code, *, may_move: bool) ->
         folders = [stored.cells.folder or script_folder(), *([script_folder()] if may_move else [])]
         for folder in folders if is_trusted(stored) else ():
             yield _source(stored, where, run.condition.seed, folder)
-
-
-def _with_edited_modules(runs: Path, code: Code) -> Iterator[RunDir]:
-    """Yield one run for each version of the code."""
-    now = {name: module.digest for name, module in code.modules.items()}
-    with suppress(OSError):  # whatever needs the folder says so
-        versions = {digests_in(it): it for it in named_like_runs(runs.absolute())} if now else {}
-        for its, path in versions.items():
-            with suppress(TelemetryError):
-                if any(now.get(name, digest) != digest for name, digest in its):
-                    yield RunDir(path)
 
 
 def _made_otherwise(runs: Path) -> Iterator[RunDir]:

@@ -37,6 +37,11 @@ OF_THE_JOB = re.compile(
 OTHER_CONTENTS = "other contents of"
 
 
+def _is_of_job(each: Input, now: str = "") -> bool:
+    is_setting = any(digest.endswith(inputs.NO_FOLDER) for digest in (each.digest, now))
+    return bool(OF_THE_JOB.fullmatch(each.name)) and not is_setting
+
+
 def described(names: list[str]) -> list[str]:
     """Return what `Differences.inputs` says of some changed inputs."""
     return [f"{OTHER_CONTENTS} {named(names)}"] if names else []
@@ -46,11 +51,13 @@ class InputChanges(NamedTuple):
     """changed: the inputs that differ now. unsure: those that may, but cost no run.
 
     data: the changed files that only the task's data have needed.
+    digests: what the changed inputs have now, by `Input.key`.
     """
 
     changed: list[str]
     unsure: list[str]
     data: list[str]
+    digests: dict[str, str]
 
     @property
     def findings(self) -> list[str]:
@@ -58,8 +65,8 @@ class InputChanges(NamedTuple):
         return of_data + described(self.changed)
 
 
-Writers = dict[str, list[tuple[str, Record]]]
-"""By path, the runs that have written a file, each with how."""
+Writers = dict[str, list[Record]]
+"""By path, the runs that have written a file."""
 
 
 def homes_of(code: Code, runs: Path) -> dict[str, str]:
@@ -81,29 +88,32 @@ class InputsNow:
         self._runs, self._homes = runs, homes_of(code, runs)
 
     def changes(self, record: Record) -> InputChanges:
-        found = InputChanges([], [], [])
-        for each, now in self._differing(record):
-            if each.is_variable:
-                is_of_job = KEY in (now, each.digest) or OF_THE_JOB.fullmatch(each.name)
-                (found.unsure if is_of_job else found.changed).append(each.name)
-            elif each.how == "updated" or self._is_updated_by_runs(each):
-                found.unsure.append(each.name)
-            elif not self._is_cache(each, now):
-                (found.data if each.is_data else found.changed).append(each.name)
-        return InputChanges(*([*dict.fromkeys(map(_shown, names))] for names in found))
+        changed, unsure, data, digests = list[str](), list[str](), list[str](), dict[str, str]()
+        for each, place, now in self._differing(record):
+            is_of_job = each.is_variable and (KEY in (now, each.digest) or _is_of_job(each, now))
+            if is_of_job or each.how == "updated":
+                unsure.append(place)
+            elif each.is_variable or not self._is_cache(each._replace(name=place), now):
+                (data if each.is_data and not each.is_variable else changed).append(place)
+                digests[each.key] = now
+        changed, unsure, data = (
+            [*dict.fromkeys(map(_shown, it))] for it in (changed, unsure, data)
+        )
+        return InputChanges(changed, unsure, data, digests)
 
     def moved(self, record: Record) -> list[Input]:
         """Return the inputs of a run that goes on, with the paths that they have now."""
         return [it._replace(name=self._places(it.name, record)[0]) for it in record.inputs]
 
-    def _differing(self, record: Record) -> Iterator[tuple[Input, str]]:
-        """Yield each input that isn't as it was, with its digest now."""
+    def _differing(self, record: Record) -> Iterator[tuple[Input, str, str]]:
+        """Yield each input that isn't as it was, with its place and its digest now."""
         its_own = {(it.name, it.digest) for it in record.inputs if it.how == "written"}
         for each in _compared(record):
             places = self._places(each.name, record)
             for place in places:
                 now = digest_now(each._replace(name=place))
-                if now == each.digest != KEY or self._is_ignored(each.name, record):
+                is_equal = now.rstrip(inputs.NO_FOLDER) == each.digest.rstrip(inputs.NO_FOLDER)
+                if (is_equal and now != KEY) or self._is_ignored(each.name, record):
                     continue
                 # The code has given the variable its default, in this process or in the run's.
                 both = {now, each.digest}
@@ -114,8 +124,8 @@ class InputsNow:
                     else now == MISSING
                 )
                 if not (is_set or (each.is_data and is_elsewhere)):
-                    yield each._replace(name=place), now
-        yield from ((each, "") for each in record.inputs if each.how == "updated")
+                    yield each, place, now
+        yield from ((each, each.name, "") for each in record.inputs if each.how == "updated")
 
     def _is_ignored(self, name: str, record: Record) -> bool:
         return inputs.is_ignored(name, [*record.ignored, *memoized(ignored_names, ignored_names)])
@@ -137,21 +147,17 @@ class InputsNow:
             return inner[:1]
         return [*filter(os.path.exists, dict.fromkeys([*inner, *outer, name]))] or [name]
 
-    def _is_updated_by_runs(self, each: Input) -> bool:
-        """Such as the best model of all seeds, which this run has read and not beaten."""
-        return any(how == "updated" for how, _ in self._writers.get(os.path.abspath(each.name), ()))
-
     def _is_cache(self, each: Input, now: str) -> bool:
         """A run that has made the file must still have its inputs, or it would make another."""
         if now != MISSING and not each.is_data:
             return False
         paths = Path(os.path.abspath(each.name)), *Path(os.path.abspath(each.name)).parents
-        writers = (record for path in paths for _, record in self._writers.get(str(path), ()))
+        writers = (record for path in paths for record in self._writers.get(str(path), ()))
         return any(each.is_data or self._is_current(record) for record in writers)
 
     def _is_current(self, record: Record) -> bool:
         return all(
-            now in ("", KEY) or OF_THE_JOB.fullmatch(it.name) for it, now in self._differing(record)
+            now in ("", KEY) or _is_of_job(it, now) for it, _, now in self._differing(record)
         )
 
     @cached_property
@@ -169,7 +175,7 @@ class InputsNow:
             record = read_record(file.parent)
             for each in self.moved(record) if record else ():
                 if record and each.how in ("written", "updated") and not each.is_variable:
-                    found.setdefault(os.path.abspath(each.name), []).append((each.how, record))
+                    found.setdefault(os.path.abspath(each.name), []).append(record)
         return found
 
 
@@ -209,7 +215,7 @@ def digests_by_name(record: Record) -> dict[str, str]:
     return {
         each.name.removeprefix(start): each.digest if each.how != "written" else ""
         for each in (*_compared(record), *outputs)
-        if each.digest != KEY and not OF_THE_JOB.fullmatch(each.name)
+        if each.digest != KEY and not _is_of_job(each)
         if each.is_variable or not each.is_data
         if not inputs.is_ignored(each.name, record.ignored)
     }

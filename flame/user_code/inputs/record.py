@@ -31,6 +31,10 @@ from flame.user_code.secrets import LOGIN, PASSWORD_NAME, Secrets, is_named_as_s
 NAME, OF_PROCESSES = "inputs.jsonl", "inputs-*.jsonl"
 MISSING, FOLDER, THERE, KEY, UNSTEADY = "missing", "folder", "there", "key", "unsteady"
 """What stands for a digest. `UNSTEADY`: somebody else has changed it during the run."""
+CALLED = "called"
+"""How a run has used a function or a class that no counted code names."""
+MAY_NAME_FOLDERS, NO_FOLDER = ("TEMP", "TMP", "SCRATCH"), "!"
+"""Variables of a job that may be settings too, and what then ends their digests."""
 COMPILED_FORMATS = (".safetensors", ".parquet", ".arrow", ".h5", ".hdf5", ".onnx", ".pt", ".pth")
 """Those of files that libraries open unseen, inside a folder that they are given."""
 HUGE_BYTES = 1 << 28
@@ -67,6 +71,10 @@ class Input(NamedTuple):
     is_data: bool = False
 
     @property
+    def key(self) -> str:
+        return f"{self.how} {self.name}"
+
+    @property
     def is_variable(self) -> bool:
         return self.name.startswith("$")
 
@@ -77,6 +85,14 @@ class Record(NamedTuple):
     homes: Mapping[str, str]
     ignored: Sequence[str]
     inputs: Sequence[Input]
+
+    def with_digests(self, digests: Mapping[str, str]) -> "Record":
+        """digests: of the changed inputs for which the user has vouched, by `Input.key`."""
+        inputs = [
+            it._replace(digest=digests[it.key], is_settled=False) if it.key in digests else it
+            for it in self.inputs
+        ]
+        return self._replace(inputs=inputs)
 
     def write(self, run: Path) -> None:
         head = {"homes": self.homes, "ignored": self.ignored}
@@ -171,7 +187,8 @@ def digest_of_variable(name: str, text: str | None) -> str:
     is_known &= not LOGIN.search(text)
     if is_known or is_named_as_secret(name, text) or PASSWORD_NAME.search(name):
         return KEY
-    return _digest_of_text(secrets.masked(text) or "")
+    is_setting = name in MAY_NAME_FOLDERS and not (os.path.isabs(text) or os.path.isdir(text))
+    return _digest_of_text(secrets.masked(text) or "") + NO_FOLDER * is_setting
 
 
 def _digest_of_text(text: str) -> str:
@@ -204,6 +221,11 @@ def is_users_file(name: str) -> bool:
     folder, file = os.path.split(os.path.abspath(name))
     home = os.path.expanduser("~")
     return _is_users_folder(folder, home, os.getcwd()) and not (file[:1] == "." and folder == home)
+
+
+def is_in_config_folder(name: str) -> bool:
+    folder = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
+    return Path(os.path.abspath(name)).is_relative_to(folder)
 
 
 @lru_cache(1 << 12)

@@ -5,6 +5,7 @@ data are left out, since the digests of their rows stand for them.
 """
 
 import os
+import sys
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from fnmatch import fnmatch
@@ -18,6 +19,7 @@ import psutil
 from flame.user_code.inputs import record as inputs
 from flame.user_code.inputs.access_hooks import WRITING, Use, watched_by
 from flame.user_code.inputs.record import (
+    CALLED,
     FOLDER,
     MISSING,
     UNSTEADY,
@@ -26,11 +28,13 @@ from flame.user_code.inputs.record import (
     look_at,
     stamp_of,
 )
-from flame.user_code.secrets import IGNORES, listed_names
+from flame.user_code.secrets import listed_names
 
 Key = tuple[str, str, bool]
 READ_BY: dict[Key, tuple[Input, list[CodeType]]] = {}
 """What this process has last read under each name, with the user's functions that have asked."""
+UNUSED: list[Collection[str]] = [()]
+"""The definitions that don't count of each code that is being run, innermost last."""
 
 
 class Handover(NamedTuple):
@@ -51,6 +55,9 @@ class InputRecorder:
         self._taken, self._pid = 0, os.getpid() if run is None else None
 
     def __call__(self, use: Use) -> None:
+        if use.how == CALLED:
+            self.add([Input(CALLED, use.name)] if use.name in UNUSED[-1] else [])
+            return
         if use.purpose == "rows" and use.how not in WRITING and use.name[0] != "$":
             return
         is_data, name = use.purpose in ("data", "rows"), inputs.portable(use.name)
@@ -63,7 +70,7 @@ class InputRecorder:
             return
         if how != "written" and self.ignored and inputs.is_ignored(name, self.ignored):
             return
-        found = self._of_variable(use) if name[0] == "$" else _of_file(how, name, use.purpose)
+        found = self._of_variable(use) if name[0] == "$" else _of_file(how, name, use)
         new = [each._replace(is_data=is_data) for each in found]
         READ_BY.update({_key(each): (each, use.callers) for each in new if how != "written"})
         self.add(new)
@@ -126,6 +133,8 @@ def recording(recorder: InputRecorder) -> Iterator[None]:
     _recorders.append(recorder)
     try:
         with watched_by(listen) as is_whole:
+            if UNUSED[-1]:  # an earlier run may have called the same functions
+                sys.monitoring.restart_events()
             recorder.add([] if is_whole else [Input("unwatched", "")])
             yield
     finally:
@@ -148,9 +157,8 @@ def take_over(sent: Handover) -> InputRecorder:
 
 
 def ignored_names() -> list[str]:
-    """Return what the user's modules list in `FLAME_IGNORES`, and the variable of that name."""
-    given = filter(None, map(str.strip, os.environ.get(IGNORES, "").split(",")))
-    return sorted({*(name for _, name in listed_names()), *_sent_names, *given})
+    """Return what the user's code and the environment list in `FLAME_IGNORES`."""
+    return sorted({*(name for _, name in listed_names()), *_sent_names})
 
 
 def _key(each: Input) -> Key:
@@ -172,8 +180,8 @@ def _replace(run: Path, record: Record) -> None:
         file.unlink()
 
 
-def _of_file(how: str, name: str, purpose: str) -> Iterator[Input]:
-    if not inputs.is_users_file(name):
+def _of_file(how: str, name: str, use: Use) -> Iterator[Input]:
+    if not (inputs.is_users_file(name) or (use.is_direct and inputs.is_in_config_folder(name))):
         return
     if how == "written":  # an older folder may hold inputs too
         yield from [] if os.path.isdir(name) else [Input(how, name, "", stamp_of(name))]
@@ -182,7 +190,7 @@ def _of_file(how: str, name: str, purpose: str) -> Iterator[Input]:
     elif "*" in name:
         yield look_at("pattern", name)
         yield from (look_at(how, file) for file in inputs.matches(name))
-    elif purpose == "code" or inputs.size_in(stamp_of(name)) <= inputs.HUGE_BYTES:
+    elif use.purpose == "code" or inputs.size_in(stamp_of(name)) <= inputs.HUGE_BYTES:
         yield look_at(how, name)
 
 
@@ -217,8 +225,8 @@ class Outputs(NamedTuple):
 
 def settled(found: list[Input]) -> Iterator[Input]:
     """Tell inputs from outputs, and put the files of a folder in its place."""
-    yield from (each for each in found if each.is_variable)
-    files = [each for each in found if not each.is_variable]
+    yield from (each for each in found if each.is_variable or each.how == CALLED)
+    files = [each for each in found if not (each.is_variable or each.how == CALLED)]
     written = _written(files)
     yield from (each for each in written if os.path.exists(each.name))
     outputs, read = outputs_among(written), {it.name for it in files if it.how != "probed"}
