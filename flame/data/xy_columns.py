@@ -47,6 +47,7 @@ class Points(NamedTuple):
 
     prose: the titles and comments at the top, and the first row. headers: of one length.
     width: the columns without the remarks at the end. lines: those from the line `first` on.
+    is_commented: the header is a comment, so it may be just a heading.
     """
 
     prose: str
@@ -55,6 +56,7 @@ class Points(NamedTuple):
     separator: str
     first: int
     lines: list[str]
+    is_commented: bool
 
     @property
     def titles(self) -> list[Row]:
@@ -104,7 +106,7 @@ class Points(NamedTuple):
             what = f"line {lines[columns[odd.column].index(odd.cell)]} has {shown(odd.cell)}"
             raise ConfigError(f"{what}, which {odd}", "write numbers like 1200 or 0.85") from None
 
-    def decimal_sign(self, places: Collection[int], hint: str) -> str | None:
+    def decimal_sign(self, places: Collection[int], setting: str) -> str | None:
         """Return the sign that the file shows, if these columns need one. Raises ConfigError."""
         columns = [*zip_longest(*(row[: self.width] for _, row in self.rows()), fillvalue="")]
         twofold = (
@@ -118,6 +120,9 @@ class Points(NamedTuple):
         if sign := sign_for(cell, proven_signs(columns, self.separator), self.separator):
             return sign
         mark = "comma" if "," in cell else "point"
+        values = {sign: read_numbers([[cell]], sign)[0][0] for sign in ".,"}
+        choices = (f'`{setting}: {{decimal: "{sign}"}}` for {it}' for sign, it in values.items())
+        hint = f"give {', or '.join(choices)}"
         raise ConfigError(f"{shown(cell)} may have a decimal {mark} or one for thousands", hint)
 
     def rows(self) -> Iterator[tuple[int, Row]]:
@@ -173,7 +178,7 @@ def find_points(text: str, wanted: Collection[str] = ()) -> Points:
             width = place + 1  # it has numbers in a few rows, and no remarks
     prose = "\n".join(written[at] for at in range(first + 1) if at not in headers)
     padded = [row + [""] * (size - len(row)) for row in headers.values()]
-    return Points(prose, padded, width, separator, first + 1, lines[first:])
+    return Points(prose, padded, width, separator, first + 1, lines[first:], not titled)
 
 
 def _is_header(row: Row, width: int, separator: str, wanted: Collection[str]) -> bool:

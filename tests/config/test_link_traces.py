@@ -1,22 +1,29 @@
 """Files with traces of links."""
 
+import re
 from compression import zstd
 
 import pytest
 
 import flame
 from flame.config.fleet.link_trace_format import TraceFormat
-from flame.config.fleet.link_traces import read_traces, trace_files
+from flame.config.fleet.link_traces import read_traces, trace_files, unclear_traces
+from flame.config.fleet.wan import Wan
 from flame.core.time import MILLISECOND, SECOND
 from flame.errors import ConfigError
 from flame.fleet.work_durations import networks
+from tests.refusals import assert_refused
 
 MEGABIT = 125_000
 
 
 def trace_of(text, folder, **form):
+    """Return the trace as a new run gets it."""
     (folder / "trace").write_bytes(text.encode())
-    return read_traces(str(folder / "trace"), "network.up_trace", TraceFormat(**form))[0]
+    wan = Wan(up_trace=str(folder / "trace"), up_format=TraceFormat(**form))
+    for doubt in unclear_traces(wan):
+        raise ConfigError(doubt.what, doubt.remedy)
+    return read_traces(wan.up_trace, "network.up_trace", wan.up_format)[0]
 
 
 @pytest.mark.parametrize(
@@ -36,12 +43,17 @@ def trace_of(text, folder, **form):
         "time_s,throughput_mbps,loss_rate\n0,1,0.1\n2,0,0.1\n3,0.5,0.1\n",
         "time,video_throughput at 5 GHz (Mbit/s)\n0,1\n2,0\n3,0.5\n",
         "# HSDPA video\n0 1\n2 0\n3 0.5\n",
-        "time,link_speed,rtt_ms\n0,1,30\n2,0,31\n3,0.5,32\n",
-        "time,loss_rate,goodput\n0,0.1,1\n2,0.1,0\n3,0.1,0.5\n",
-        "time;speed (km/h);downlink\n0;50;1\n2;50;0\n3;50;0,5\n",
+        "time,link_speed (Mbps),rtt_ms\n0,1,30\n2,0,31\n3,0.5,32\n",
+        "time,loss_rate,goodput_mbps\n0,0.1,1\n2,0.1,0\n3,0.1,0.5\n",
+        "time;speed (km/h);downlink [Mb/s]\n0;50;1\n2;50;0\n3;50;0,5\n",
         "time,bandwidth_mhz,video_bitrate,kbps\n0,20,7,1000\n2,20,7,0\n3,20,7,500\n",
         "time;loss;kbit/s\n0;0,1;1.000\n2;0,1;0\n3;0,1;500\n",
         "time_us,Mbit/s\n1700000000000000,1\n1700000002000000,0\n1700000003000000,0.5\n",
+        "time,cell,mbps\n0,7,1\n0,8,1\n2,7,0\n3,7,0.5\n",
+        ",t,mbps\n0,0,7\n1,0,1\n2,2,0\n3,3,0.5\n",
+        "[ms] rxBytesPerSec\n0 125000\n2000 0\n3000 62500\n",
+        "seconds,mbps\n-,-\n0,1\n2,0\n3,0.5\n",
+        "# bandwidth trace\n0 1\n2 0\n3 0.5\n",
         ",0,1\n0,0,1\n1,2,0\n2,3,0.5\n",
         "time;rate\nms;kB/s\n0;125\n2.000;0\n3.000;62,5\n",
         "minutes,MiB/s\n0,0.11920928955078125\n0.033333333333,0\n0.05,0.059604644775390625\n",
@@ -90,6 +102,13 @@ def test_a_transfer_ends_with_its_last_packet(tmp_path):
         ("0 1\n1 -2\n", "line 2 has ..1 -2"),
         ("5 1\n4 1\n", "goes back in line 2"),
         ("duration_ms,bandwidth_kbps\n1000,400\n1000,800\n", "all its lines have one time"),
+        ("time,client,mbps\n0,0,1\n0,1,50\n1,0,2\n", "line 3 has a second rate"),
+        ("t,mbps,direction\n0,1,up\n0,50,down\n1,2,up\n", "line 3 has a second rate"),
+        ("0,1,up\n0,50,down\n1,2,up\n", "line 2 has a second rate"),
+        ("client_id,bandwidth_mbps\n0,50\n1,2\n", "`client_id` isn't titled as a time"),
+        ("# client_id mbps\n0 50\n1 2\n", "`client_id` isn't titled as a time"),
+        ("duration_s,mbps\n1,50\n2,2\n", "`duration_s` isn't titled as a time"),
+        ("Mbit/s,Zeit\n1,1\n2,2\n", "`Mbit/s` isn't titled as a time"),
         ("0 0\n1 0\n", "all its rates are 0"),
         ("A bus in kbit/s\n0 1\n", "unit `kbit/s`"),
         ("time,kB\n0,1\n", "unit `kB`"),
@@ -140,6 +159,32 @@ def test_what_a_file_manager_leaves_in_a_folder_is_no_trace(tmp_path):
 def test_a_factor_in_a_title_is_refused(unit, tmp_path):
     with pytest.raises(ConfigError, match="has a factor"):
         trace_of(f"time,rate ({unit})\n0,1\n2,0\n", tmp_path)
+
+
+@pytest.mark.parametrize(
+    "title", ["Download", "DL_bitrate", "rxkB/s", "throughputkbps", "DLKbps", "кбит/с", "Mbit/min"]
+)
+def test_a_rate_without_a_whole_unit_shows_what_each_unit_gives(title, tmp_path):
+    text = f"time,{title}\n0,60\n2,68\n"
+    with pytest.raises(ConfigError, match="has no known unit") as refused:
+        trace_of(text, tmp_path)
+    choices = dict(re.findall(r"`rate_unit: (\S+)` \((\S+)\)", refused.value.hint))
+    assert (choices["kbit/s"], choices["MB/s"]) == ("0.064", "512")
+    for unit, mbit in choices.items():
+        assert trace_of(text, tmp_path, rate_unit=unit).mean_mbit == pytest.approx(float(mbit))
+
+
+def test_a_time_with_another_title_needs_its_column_named(tmp_path):
+    text = "Zeit (min);Mbit/s\n0;1\n2;3\n"
+    assert_refused(
+        lambda: trace_of(text.replace("Zeit (min)", "Zeit"), tmp_path), "`time: 1`", "4 s"
+    )
+    assert trace_of(text, tmp_path, time=1).period == 240 * SECOND
+
+
+def test_an_unclear_decimal_sign_shows_both_values(tmp_path):
+    choices = '{decimal: "."}` for 4.213,', '{decimal: ","}` for 4213'
+    assert_refused(lambda: trace_of("time;mbps\n0;4.213\n", tmp_path), *choices)
 
 
 DRIVE = (

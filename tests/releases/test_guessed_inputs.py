@@ -1,5 +1,6 @@
 """Runs for which an earlier release has guessed a loss, a scale or a unit."""
 
+import warnings
 from unittest.mock import patch
 
 import pytest
@@ -7,9 +8,12 @@ import torch
 from torch import nn
 
 import flame
+from flame.launch.progress_ui import Ui
+from flame.launch.resumption.resume_command import resume_run
 from flame.store.files.caveats import add_caveat
 from flame.store.rundir import RunDir
 from flame.tasks.pytorch.evaluation.criteria import Regression
+from tests.refusals import assert_refused
 from tests.releases.rewritten import condition, of_release
 
 pytestmark = pytest.mark.slow
@@ -36,3 +40,21 @@ def test_a_sigmoid_that_had_the_squared_error_is_named_and_gives_its_model(tmp_p
     add_caveat(run.path, said)
     assert RunDir(run.path).corrections == {"squared_probabilities"}
     assert run.model()[0].weight.equal(weight)
+
+
+def test_only_a_begun_run_goes_on_with_a_trace_that_has_no_unit(tmp_path):
+    (trace := tmp_path / "link.csv").write_text("time,bandwidth\n0,0.001\n0.5,0.004\n")
+
+    def run(rounds, folder, **form):
+        network = {"up_trace": str(trace), **form}
+        return flame.run(
+            condition(network=network, stop={"rounds": rounds}), runs=tmp_path / folder
+        )
+
+    with patch("flame.launch.preflight.checks.trial_findings.unclear_traces", return_value=()):
+        old = run(1, "old")
+    assert_refused(lambda: run(2, "new"), "`bandwidth` has no known unit", "`rate_unit: Mbit/s`")
+    meant = run(2, "new", up_format={"rate_unit": "Mbit/s"})
+    with warnings.catch_warnings(action="ignore"):  # it may be told of the doubt
+        longer = resume_run(old.path, lambda _: Ui(), print, ["stop.rounds=2"])
+    assert longer.virtual_s == meant.virtual_s

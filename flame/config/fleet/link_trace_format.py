@@ -6,17 +6,20 @@ from typing import Literal
 
 from pydantic import PositiveInt
 
+from flame.core.link_trace import LinkTrace
+from flame.core.time import SECOND
 from flame.data.csv_rows import some_of
 from flame.data.text_files import plain_name
 from flame.data.xy_columns import Points
 from flame.errors import ConfigError
 from flame.policies.policy import Frozen
+from flame.system.warning import Refusal
 
 
 class TraceFormat(Frozen):
     """The columns and units of a link's traces. What is None is taken from each file's header.
 
-    Where that has no unit either, the numbers are seconds and Mbit/s.
+    Times without a unit are seconds. Rates without one are Mbit/s only in a file without a header.
 
     time: the column of times, by its title, or by its number from 1 on. Dates aren't read.
     rate: the column of bandwidths, likewise.
@@ -56,6 +59,7 @@ SECONDS: Mapping[str, float] = {
     "s|secs?|seconds?": 1.0,
 }
 """The size of each unit, by its pattern."""
+ONLY_UNIT = re.compile(rf"(?i)\W*({'|'.join(SECONDS)})\W*")
 CLOCK = {r"t|ts|time\w*|elapsed": 1.0}
 RATES = {**MBIT, r"\w*rate|throughput|bandwidth|bw|speed": 1.0}
 BANDWIDTH = {**MBIT, "throughput|goodput|bandwidth|bw|(bit|data) ?rate": 1.0}
@@ -72,6 +76,9 @@ FACTOR = re.compile(r"\d(\^|e|\*\*)[-+]?\d|10[⁰¹²³⁴-⁹⁻]|\b10+ ?(?=[a-
 """In the title of a column, as in `10^6 bit/s`."""
 NO_UNIT = re.compile(r"(?i)\d[- ]?[a-z]+|(?<!in )\b([un]s|h|min|minute|hour|days)\b(?![)\]])")
 """In the prose of a title: `20 minutes on a bus`, or `rush hour`."""
+PART_OF_UNIT = re.compile(r"[a-zA-Z][kmg]i?B(its?|ytes?)?[/pP]|(?i:mb(its?)?(/| per )(?!s))")
+"""Where only a part of the unit would be read, as in `rxkB/s` or `Mbit/min`."""
+USUAL_UNITS = "bit/s", "kbit/s", "Mbit/s", "B/s", "kB/s", "MB/s"
 
 
 def columns_of(
@@ -106,6 +113,37 @@ def columns_of(
         {**MBIT, AMOUNT: 0.0}, of_rate if is_named else "", f"{of_rate} {prose}", hint
     )
     return (time, rate), seconds, mbit
+
+
+def doubt_on_titles(
+    table: Points, given: TraceFormat, setting: str, places: tuple[int, int], trace: LinkTrace
+) -> Refusal | None:
+    """Ask for the format, unless it or the header says which are the times and the rates' unit.
+
+    trace: what these columns give with `columns_of`.
+    """
+    of_time, of_rate = map(table.title, places)
+    has_titles = any(map(str.isalpha, of_time + of_rate))
+    if not has_titles or (table.is_commented and not (_names_time(of_time) or names_rate(of_rate))):
+        return None
+    doubts, remedies = [], []
+    is_unit = any(ONLY_UNIT.fullmatch(header[places[0]]) for header in table.headers)
+    is_clock = is_unit or (_named(CLOCK, of_time) and _names_time(of_time))
+    if not (is_clock or given.time or (given.time_unit and not names_rate(of_time))):
+        doubts.append(f"`{of_time}` isn't titled as a time")
+        remedies.append(
+            f"`time: {places[0] + 1}` if `{of_time}` says when each rate begins (the trace then"
+            f" lasts {trace.period / SECOND:g} s, unless you add another `time_unit`)"
+        )
+    units = _named(MBIT, of_rate)
+    if not given.rate_unit and (len(units) != 1 or PART_OF_UNIT.search(of_rate)):
+        mean = trace.mean_mbit / next(iter(units), 1)
+        sizes = {unit: _given_unit(MBIT, unit, "") or 1 for unit in USUAL_UNITS}
+        choices = (f"`rate_unit: {unit}` ({mean * size:.4g})" for unit, size in sizes.items())
+        doubts.append(f"`{of_rate}` has no known unit")
+        remedies.append(f"one of these, each with its mean in Mbit/s: {', '.join(choices)}")
+    remedy = f"give `{setting}` {', and '.join(remedies)}"
+    return Refusal(f"in its header, {', and '.join(doubts)}", remedy) if doubts else None
 
 
 def bandwidth_places(table: Points) -> list[int]:

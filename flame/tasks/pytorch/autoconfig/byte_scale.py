@@ -74,9 +74,10 @@ def _contrast(model: Model, samples: Samples, pictures: Tensor, divisor: int) ->
 
     def inputs(values: Tensor) -> list[Tensor]:
         x = map_tensors(lambda each: values / divisor if each is pictures else each, samples.x)
+        seen = _LayerInputs(model.module)
         with seeded(0), model.device.keep_generator(), torch.no_grad():
             model.device.seed(0)
-            with _without_compiling(), _LayerInputs(model.module) as seen:
+            with _without_compiling(), seen:
                 model.outputs(model.place(x), model.place(samples.y))
         return seen.inputs
 
