@@ -4,7 +4,6 @@ A setting that isn't in `ALWAYS_COUNTED` is part of a fingerprint only if it dif
 did before it existed. That is its default, unless `FIRST_DEFAULTS` has another value.
 """
 
-from collections.abc import Sequence
 from dataclasses import is_dataclass
 from functools import cache
 from math import isclose
@@ -206,21 +205,6 @@ def changed_defaults(kind: type[BaseModel]) -> dict[str, Any]:
     fields = kind.model_fields  # a selector and a rate may have one name
     parts = ((*key.split("."), value) for key, value in FIRST_DEFAULTS.items())
     return {name: value for owner, name, value in parts if owner in owners and name in fields}
-
-
-def has_former_default(model: Any, path: Sequence[str]) -> bool:
-    """Whether a setting, or a section around it, has a value that `FIRST_DEFAULTS` lists."""
-    if not (path and isinstance(model, BaseModel)):
-        return False
-    name, *inner = path
-    if name in (unloaded := model.model_extra or {}):  # a user's class may derive from any
-        listed = (value for key, value in FIRST_DEFAULTS.items() if key.endswith(f".{name}"))
-        return unloaded[name] in listed
-    if name in (changed := changed_defaults(type(model))):
-        dumped = model.model_dump(mode="json", include={name})[name]
-        if without_unused_settings(vars(model)[name], dumped) == changed[name]:
-            return True
-    return has_former_default(getattr(model, name, None), inner)
 
 
 def with_first_defaults(model: Any) -> Any:

@@ -43,7 +43,7 @@ from flame.errors import ConfigError, TelemetryError
 from flame.fleet.work_durations import profiles
 from flame.folders import in_order
 from flame.migrations import fingerprints
-from flame.migrations.added_settings import has_former_default, with_first_defaults
+from flame.migrations.added_settings import with_first_defaults
 from flame.migrations.conditions import (
     CHECKED_BY,
     CORRECTIONS,
@@ -241,10 +241,6 @@ class RunDir:
         """The rules that may have changed its results, and that flame has since corrected."""
         switches = self._upgraded.switches
         return _valid(self._settings_file, lambda: corrections_of(self, self._stored, switches))
-
-    def had_former_default(self, path: tuple[str, ...]) -> bool:
-        """Whether a setting has the value that was its default before an upgrade."""
-        return has_former_default(self.condition, path)
 
     def stored_corrections(self) -> dict[str, Any]:
         """Return what a curve file needs, since it lacks the records that tell the corrections."""

@@ -17,7 +17,6 @@ from math import ceil
 from pathlib import Path
 from typing import Literal
 
-from flame.config.checks.misleading_settings import check_meant
 from flame.config.plug_in_code import CODE_LOCK
 from flame.errors import ConfigError, TelemetryError
 from flame.folders import LASTING_STATE
@@ -27,7 +26,6 @@ from flame.launch.folder.leftover_processes import trace
 from flame.launch.preflight.data_comparison import differences_in_data
 from flame.launch.preflight.preparation import PreparedRun, prepare, with_scripts_precision
 from flame.launch.preflight.trial.runner import until_a_write
-from flame.launch.resumption.changed_defaults import with_former_defaults
 from flame.launch.resumption.continuation_rules import other_precision
 from flame.launch.resumption.run_changes import change_since
 from flame.launch.resumption.run_request import RunRequest, StoredRuns
@@ -161,7 +159,7 @@ def decide(request: RunRequest, open_task: OpenTask | None = opening_task) -> De
             if (decision := judge(run, offer, request, open_task)).action != "compute":
                 return decision
             refused.append(decision)
-    return refused[0] if refused else _after_upgrade(request)
+    return refused[0] if refused else Decision()
 
 
 def _offers(request: RunRequest) -> Iterator[tuple[RunDir, Decision]]:
@@ -299,22 +297,6 @@ def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> tupl
         return found, fault
     remark = f"is of an earlier release, which didn't record {missing}"
     return replace(found, remarks=[*found.remarks, remark]), fault
-
-
-def _after_upgrade(request: RunRequest) -> Decision:
-    if (found := with_former_defaults(request)) is None:
-        return Decision()
-    run, settings = found
-    if run.corrections:
-        return _after_correction(run, request, is_begun=not is_finished(run))
-    advice = f"to keep it, write {settings}"
-    sizes = {"buffer_size": run.condition.buffer_size, "concurrency": run.condition.concurrency}
-    try:  # `select: all` had only ten slots
-        check_meant(request.condition.model_copy(update=sizes))
-    except ConfigError as error:
-        advice = f"they are refused now, since {error.what}"
-    why = f"had other defaults than today's (CHANGELOG.md); {advice}"
-    return Decision.to_replace(run, why, is_unexpected=True)
 
 
 def _after_correction(run: RunDir, request: RunRequest, *, is_begun: bool) -> Decision:

@@ -87,10 +87,6 @@ class RunRequest:
         """Return the runs with its settings, the last wanted one first."""
         return self._runs_that(lambda run: run.settings == self._settings)
 
-    def namesakes(self) -> list[StoredRun]:
-        """Return the runs with its baseline and seed, the last wanted one first."""
-        return self._runs_that(lambda run: True)
-
     def show_instead_of_others(self, path: Path) -> None:
         """Let tables and figures show this run, although others of its settings may be newer."""
         others = [*self.equal_runs()[:1], *self.runs_of_any_code()[:1]]
