@@ -1,14 +1,15 @@
-"""The identity of a stored run: its settings, code, values, data and frozen weights.
+"""Compares stored runs by their settings, code, values, data and frozen weights.
 
-Whatever reuses, continues, shows or removes runs asks here. The fingerprint has settings and code,
-and the `Origin` has the rest. Nothing here executes a user's code.
+Whatever reuses, continues, shows or removes runs asks here. A run's fingerprint covers its settings
+and code, and its `Origin` has the rest. Nothing here executes a user's code.
 
-    compare       what differs between two origins, and what couldn't be compared
-    compare_runs  the same for two stored runs
-    proof_of      what is equal only for runs that are known to repeat each other
+    compare       names what differs between two origins, and what couldn't be compared
+    compare_runs  does the same for two stored runs
+    proof_of      gives a value that only runs with the same inputs and results share
 
-Another device, processor or library changes only the last bits, so that is allowed, and said. So is
-another release of flame (`flame_code`). Frozen weights that differ between seeds get only a note.
+Another device, processor or library changes only the last bits, so it is allowed, with a note. So
+is another release of flame (`flame_code`). Frozen weights that differ between seeds get only a
+note.
 """
 
 from collections.abc import Hashable, Iterable, Mapping, Sequence
@@ -32,7 +33,7 @@ UNCHECKED = "other kinds of digests, so it isn't checked that their data are equ
 
 
 def settings_without_code(condition: Condition) -> str:
-    """Return all settings that decide as text, without the digests of plug-ins."""
+    """Return the settings that decide a result as text, without the digests of users' code."""
     plain = as_counted(condition.model_dump(mode="json", exclude={"limits"}))
     text = orjson.dumps(plain, option=orjson.OPT_SORT_KEYS).decode()
     for policy in outside(condition):
@@ -48,10 +49,11 @@ def draws_of(condition: Condition) -> str:
 
 @dataclass(slots=True)
 class Differences:
-    """The result of comparing runs.
+    """The differences between two runs.
 
-    inputs: what makes them different experiments. remarks: what else the user should know.
-    uncompared: the user's variables and datasets that may differ, but cost no run.
+    inputs: those that make them different experiments.
+    remarks: the others that the user should know of, such as another processor.
+    uncompared: the user's variables and datasets that may differ, but don't prevent a reuse.
     """
 
     inputs: list[str] = field(default_factory=list)
@@ -69,11 +71,11 @@ def compare(
     same_draws: bool = True,
     seeds: Sequence[int] = (),
 ) -> Differences:
-    """Name what differs.
+    """Return how the code, values, data, weights and hosts of two runs differ.
 
     same_draws: whether `draws_of` their conditions is the same. If not, they may well have other
         splits and first weights.
-    seeds: those of the two runs, if a value such as `args.seed` may follow them.
+    seeds: the runs' seeds, if a variable such as `args.seed` may differ along with them.
     """
     is_unchecked = _is_unchecked(one, other) or _is_unchecked(other, one)
     one, other = _hashed_like(one, other), _hashed_like(other, one)
@@ -148,9 +150,9 @@ def compare_runs(one: RunDir, other: RunDir, seeds: Sequence[int] = ()) -> Diffe
 
 
 def proof_of(run: RunDir) -> Hashable:
-    """Return all that a run has recorded of its identity. Raises TelemetryError.
+    """Return a value that two runs share only if one repeats the other. Raises TelemetryError.
 
-    A user's code may read what no digest has, so the results of such a run count too.
+    A user's code may read what no digest covers, so for such a run the value has its results too.
     """
     origin, results = origin_of(run), []
     values = {(name, ValueText.parse(text)[:2]) for name, text in (origin.values or {}).items()}
@@ -189,7 +191,7 @@ def other_packages(one: Origin, other: Origin) -> str:
 
 
 def edited_modules(one: Origin, other: Origin) -> str:
-    """Name the files that both have, but with other code, unless nothing of that counts."""
+    """Name the user's files whose code differs between two runs in a part that the runs use."""
     shared = one.counted.keys() & other.counted.keys()
     if shared and all(one.counted[where] == other.counted[where] for where in shared):
         return ""

@@ -1,9 +1,10 @@
-"""Which runs are reported. Tables, plots, figures, the scripts and the portal all ask `report`.
+"""Chooses the runs that tables, figures, scripts and the portal show. They all call `report`.
 
-Of the runs in a folder, an arm has the last wanted whole one of each seed. Left out are the runs
-of former winners of a tuning, seeds that the experiment itself doesn't ask for, and real runs
-beside their simulation. So are seeds by rules since corrected, or with other inputs, beside newer
-ones. Otherwise, a run that the user has named counts all the same.
+Of the finished runs in a folder, each arm and seed shows the one that was last asked for. Left out
+are the runs of former winners of a tuning, seeds that the experiment itself doesn't ask for, and
+real runs beside their simulation. Older seeds are also left out beside newer ones if they had other
+inputs, or if a later release has corrected their results. Otherwise, a run that the user has named
+counts all the same.
 """
 
 from collections import Counter, defaultdict
@@ -52,16 +53,16 @@ OTHER_INPUTS = "that had "
 
 @dataclass(frozen=True, eq=False, kw_only=True)
 class ListedRun:
-    """What decides whether a run is reported.
+    """The facts about a run that decide whether it is shown.
 
-    arm: equal for all seeds of a condition.
-    is_chosen: it was named itself, and not found in a folder; or somebody has saved its curve.
+    arm: a key that all seeds of a condition share.
+    is_chosen: whether the user has named this run itself, or saved its curve.
     winner: the result of the tuning that has chosen its settings.
-    is_replaced, is_of_sweep: it was found in a folder, and has the settings of a former winner; or
-        only a sweep has asked for it.
-    has_old_tuning: it was made with today's flame, as by `flame repeat`, but its tuning wasn't.
-    release, corrections: those of `RunDir`.
-    place: orders the arms before the names of runs do.
+    is_replaced: whether it was found in a folder, and its tuning has since chosen other settings.
+    is_of_sweep: whether it was found in a folder, and only a sweep has asked for it.
+    has_old_tuning: whether it was made with today's flame, but its tuning wasn't.
+    release, corrections: as in `RunDir`.
+    place: sorts the arms, before the names of their runs do.
     """
 
     path: Path
@@ -84,7 +85,7 @@ class ListedRun:
 
 
 def list_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = False) -> ListedRun:
-    """Read no more of a run than its settings. Raises TelemetryError."""
+    """Return the facts that decide whether a run is shown. Raises TelemetryError."""
     is_replaced = winners is not None and winners.has_replaced(run)
     winner = winners.of(run) if winners else None
     return ListedRun(
@@ -108,13 +109,13 @@ def list_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Fa
 
 
 def list_runs(runs: Iterable[RunDir]) -> list[ListedRun]:
-    """List each run with the winners of its own folder."""
+    """Return the `ListedRun` of each run, judged by the tuning results in its own folder."""
     winners_in = cache(Winners)
     return [list_run(run, winners_in(run.path.parent)) for run in runs]
 
 
 def old_tunings(runs: Iterable[ListedRun]) -> Iterator[str]:
-    """Say which new runs have settings that other code of flame has chosen."""
+    """Yield a note if new runs have settings that were tuned with other code of flame."""
     if names := sorted({run.winner.baseline for run in runs if run.winner and run.has_old_tuning}):
         yield (
             f"the tuning of `{'`, `'.join(names)}` is from other code than today's, which may"
@@ -123,14 +124,14 @@ def old_tunings(runs: Iterable[ListedRun]) -> Iterator[str]:
 
 
 def is_in_scope(run: RunDir, run_set: str | None, winners: Winners) -> bool:
-    """Whether a run of a folder is looked at. Tuning runs are only if their experiment is named."""
+    """Whether a folder's run may be shown. A tuning's runs are only if the user names them."""
     if run_set is None:
         return winners.tuned_by(run) is None
     return run.name is not None and run.name.run_set == run_set.replace("_", "-")
 
 
 def with_outdated_rules[R: ListedRun](runs: Collection[R]) -> set[R]:
-    """Return the runs that followed a wrong rule, where a run of a later release here didn't."""
+    """Return the runs with a fault that a later release among these runs has corrected."""
     kinds = {(run.release, run.corrections) for run in runs}
     return {
         run
@@ -141,7 +142,11 @@ def with_outdated_rules[R: ListedRun](runs: Collection[R]) -> set[R]:
 
 @dataclass(frozen=True)
 class ReportedRuns[R: ListedRun]:
-    """arms: the runs of each, by seed. left_out: the others, oldest first, with the reason."""
+    """The runs that are shown, and those that aren't.
+
+    arms: the runs of each arm, in the order of their seeds.
+    left_out: the other runs, oldest first, each with the reason.
+    """
 
     arms: list[list[R]]
     left_out: dict[R, str]
@@ -150,7 +155,7 @@ class ReportedRuns[R: ListedRun]:
         return [run for run, why in self.left_out.items() if why == reason]
 
     def notes(self) -> Iterator[str]:
-        """Say what was left out, and how to see it."""
+        """Yield notes on which runs were left out, and how to see them."""
         if counts := Counter(why for why in self.left_out.values() if why != SWEPT):
             note = LEFT_OUT + ", ".join(f"{count} {why}" for why, count in counts.items())
             for run in self.left_out_as(REPLACED)[-1:]:
@@ -170,12 +175,15 @@ class ReportedRuns[R: ListedRun]:
 
 
 def as_rivals[R: ListedRun](listed: Iterable[R]) -> dict[R, list[R]]:
-    """Return each run's arm with the seeds that only a sweep has run, which its rivals share."""
+    """Return for each run all runs of its arm, with the seeds that only a sweep has run."""
     return {run: arm for arm in report(listed, with_swept=True).arms for run in arm}
 
 
 def _of_other_inputs[R: ListedRun](seeds: list[R]) -> Iterator[tuple[R, str]]:
-    """Earlier releases have averaged such seeds with a note, and their tables stay as they were."""
+    """Yield the seeds that had other inputs than their arm's newest one, each with the reason.
+
+    Arms that only releases before 0.15 have run keep all seeds, so their tables stay as they were.
+    """
     *others, newest = sorted(seeds, key=lambda run: run.last_wanted)
     for run in others if newest.release >= FIRST_RECORDING else ():
         if found := other_inputs_of_seed(run.path, newest.path):
@@ -183,7 +191,7 @@ def _of_other_inputs[R: ListedRun](seeds: list[R]) -> Iterator[tuple[R, str]]:
 
 
 def report[R: ListedRun](listed: Iterable[R], *, with_swept: bool = False) -> ReportedRuns[R]:
-    """Group runs into arms. One that isn't whole is never averaged: if chosen, it stands alone."""
+    """Group runs into arms. An unfinished or forked run is shown alone if named, or not at all."""
     runs = sorted(listed, key=lambda run: (run.place, run.name))
     simulated = {run.run_fp for run in runs if run.is_whole and run.arm.kind == "sim"}
     asked = defaultdict[Hashable, set[int]](set)
@@ -210,7 +218,7 @@ def report[R: ListedRun](listed: Iterable[R], *, with_swept: bool = False) -> Re
             )
             left_out |= dict.fromkeys(earlier, "replaced by later ones")
     for arm in arms.values():
-        # All seeds of a release go together, or chance events would choose the seeds of a mean.
+        # A release's seeds are left out together, since leaving out only some would bias the mean.
         releases = {run.release for run in with_outdated_rules(arm.values())}
         old = [run for run in arm.values() if run.release in releases]
         left_out |= {arm.pop(run.seed): "by rules since corrected" for run in old}
@@ -220,9 +228,9 @@ def report[R: ListedRun](listed: Iterable[R], *, with_swept: bool = False) -> Re
 
 # ---- Finds the seeds of an arm that had other inputs than its newest one. No mean may have both.
 #
-# What may follow the seed doesn't count: a number that equals it, and then whatever the script may
-# have derived from that. Nor does a file that one of the runs has written, or that only one has
-# read.
+# Values that may depend on the seed don't count: a number that equals it, and then whatever the
+# script may have derived from that. Nor does a file that one of the runs has written, or that only
+# one has read.
 #
 # A curve file has hashes of the inputs' names and digests (`published_inputs`). Both are salted
 # with a secret of its exporter, or anybody could guess a PIN or a file's name from them. So inputs
@@ -231,12 +239,16 @@ def report[R: ListedRun](listed: Iterable[R], *, with_swept: bool = False) -> Re
 
 KEY = "inputs"
 SALT, IS_SEED = "salt", "*"
-"""The entry that tells salts apart, and what follows the hash of a variable that is the seed."""
+"""The key of the hash that identifies a salt, and the suffix of a variable that equals the seed."""
 _PUBLISHED = TypeAdapter(dict[str, str])
 
 
 class _Had(NamedTuple):
-    """read: as `published_inputs`. names: those behind its keys, unless it is a curve file."""
+    """The recorded inputs of one run, in the form in which seeds are compared.
+
+    read: the hashes of the files and variables that it has read, as `published_inputs` gives them.
+    names: the name behind each of these hashes; empty for a curve file.
+    """
 
     seed: int
     origin: Origin
@@ -247,7 +259,7 @@ class _Had(NamedTuple):
 
 
 def published_inputs(run: RunDir) -> dict[str, str]:
-    """Return what tells the inputs of two runs apart, and shows no name and no value."""
+    """Return salted hashes of a run's inputs, which can be compared but reveal nothing."""
     found = {}
     for name, digest in _inputs_of(run).items():
         seed = name[0] == "$" and inputs.digest_of_variable(name[1:], str(run.condition.seed))
@@ -261,7 +273,7 @@ def _inputs_of(run: RunDir) -> dict[str, str]:
 
 
 def _key(name: str) -> str:
-    """It is the same on Windows."""
+    """Hash the name of an input, so that Windows and other systems get the same hash."""
     return _hash(name.replace("\\", "/"))
 
 
@@ -280,7 +292,7 @@ def _salt() -> bytes:
 
 
 def other_inputs_of_seed(run: Path, newest: Path) -> str:
-    """Name what differs, as in `other contents of ...`. Empty if nothing does."""
+    """Describe how a seed's inputs differ from the newest seed's; empty if they don't."""
     try:
         one, other = (_had(path, _last_change(path)) for path in (run, newest))
     except TelemetryError:  # whatever shows a damaged run says so
@@ -315,7 +327,7 @@ def other_inputs_of_seed(run: Path, newest: Path) -> str:
 
 
 def _have_other_digests(one: _Had, other: _Had) -> bool:
-    """Whether a curve file's values differ, apart from those that may follow the seed."""
+    """Whether a curve file's variables differ from another run's, apart from the seed."""
     two = one, other
     has_no_texts = None in (each.origin.values for each in two)
     is_one_release = one.origin.flame[0].version == other.origin.flame[0].version
@@ -333,7 +345,7 @@ def _last_change(run: Path) -> str:
 
 @lru_cache(4096)
 def _had(path: Path, _stamp: str) -> _Had:
-    """The portal asks every few seconds."""
+    """Read a run's inputs, with a cache, since the portal asks every few seconds."""
     if isinstance(run := run_at(path), CurveFile):  # those up to release 0.14 lack the inputs
         read, names = run.part(KEY, _PUBLISHED) if run.has(KEY) else {}, {}
     else:

@@ -1,6 +1,6 @@
-"""The one way to get finished runs, for `flame run`, `sweep`, `figs` and `flame.experiment`.
+"""Makes the runs of a study, for `flame run`, `sweep`, `figs` and `flame.experiment`.
 
-    1. Decide on each run, by those that are stored (`flame.launch.resumption`).
+    1. Decide for each run whether a stored one is reused (`flame.launch.resumption`).
     2. Make the pre-flight check, which also says how many runs fit on this machine.
     3. Make the missing runs: in this process, in several, or on a cluster. Other jobs with the same
        command take their share (`run_order`).
@@ -59,7 +59,7 @@ Checked = Sequence[tuple[RunBatch, Findings]]
 
 
 class StudyUi:
-    """Follows a study, and may refuse it. This class shows nothing."""
+    """Shows a study's progress, and may refuse to start it. This base class shows nothing."""
 
     keeps_signals = False
     """Whether Ctrl-C and TERM end only the runs, and not the program too."""
@@ -69,46 +69,46 @@ class StudyUi:
         tell(notice)
 
     def signalled(self, text: str) -> None:
-        """A signal is ending the runs of other processes."""
+        """Show that a signal, such as Ctrl-C, is ending the runs in other processes."""
 
     def vouches(self) -> bool:
-        """Whether the user says that the change of the last notice affects no result."""
+        """Whether the user confirms that the change that was just reported affects no result."""
         return False
 
     def looked_up(self, batch: RunBatch) -> None:
-        """Each arm has its decision."""
+        """Show which runs of a batch are kept, resumed or computed, once that is decided."""
 
     def check(self, batch: RunBatch) -> Findings:
-        """Make the pre-flight check."""
+        """Make the pre-flight check of a batch's runs."""
         return examine(*batch.plans)
 
     def approve(self, checked: Checked) -> None:
-        """Raise unless the missing runs may start."""
+        """Raise an error if the pre-flight check's findings forbid starting the missing runs."""
 
     def relay(self) -> MakeUi:
-        """Return what sends the progress of a run from another process."""
+        """Return the factory of the `Ui` with which another process reports a run's progress."""
         return Relay
 
     def display(self, arm: PlannedRun, *, is_here: bool) -> Ui:
-        """Return what follows one run. is_here: it is made in this process."""
+        """Return the `Ui` that shows one run. is_here: whether this process makes the run."""
         return Ui()
 
     def following(self, batch: RunBatch) -> AbstractContextManager[None]:
-        """Return what is entered while the missing runs of a batch are made."""
+        """Return a context that is open while the missing runs of a batch are made."""
         return nullcontext()
 
     def ended(self, batch: RunBatch, arm: PlannedRun) -> None:
-        """The attempt to make one of them has ended."""
+        """Show that one run of a batch has ended, or has failed to start."""
 
     def finished(self, batch: RunBatch) -> bool:
-        """No more runs of the batch will be made. Returns whether the next batch may start."""
+        """Show that a batch has ended. Returns whether the next batch may start."""
         return True
 
 
 def finish(batches: Sequence[RunBatch], ui: StudyUi, searches: Sequence[Search] = ()) -> bool:
-    """Give each arm its run, or the `end` of the attempt. Returns False if `ui.finished` has.
+    """Reuse or make all runs of the batches. Returns False if `ui` has stopped after a batch.
 
-    searches: those whose grids these are.
+    searches: the tunings whose grids these batches are, if any.
     """
     has_code = any(arm.condition.external for batch in batches for arm in batch.arms)
     held = monitoring() if has_code else nullcontext()  # once, and not for each run
@@ -141,7 +141,7 @@ def finish(batches: Sequence[RunBatch], ui: StudyUi, searches: Sequence[Search] 
 
 
 def _look_up(batch: RunBatch, ui: StudyUi) -> None:
-    """Decide on each arm, and give each reason once. `looked_up` counts the kept and new runs."""
+    """Decide for each run whether a stored one is reused, and report each reason once."""
     said = Counter[tuple[type[Warning] | None, str]]()
     changed = defaultdict[str, list[PlannedRun]](list)
     for arm in batch.arms:
@@ -182,9 +182,11 @@ def tune(
     rerun_outdated: bool = False,
     dry_run: bool = False,
 ) -> list[tuple[Point, Winner]]:
-    """Return the best point of each search, and record it. Raises UnfinishedRuns and ConfigError.
+    """Run each search's grid, and record and return its best point.
 
     asked: the world of the experiment's own runs. Tuning is simulated, with the telemetry of costs.
+
+    Raises UnfinishedRuns and ConfigError.
     """
     for search in searches:
         _check_stop_rule(search)
@@ -215,7 +217,7 @@ def tune(
 
 
 def _check_stop_rule(search: Search) -> None:
-    """Refuse now what would refuse any winner. The grid's runs lack that rule, so they pass."""
+    """Raise ConfigError before a tuning if its winner's stop rule would be refused after it."""
     conditions = [condition for _, condition in search.written] or [search.untuned]
     first, *others = map(unseen_personal_models, conditions)
     if first and all(others):
@@ -225,7 +227,10 @@ def _check_stop_rule(search: Search) -> None:
 def _on_this_host(
     batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
 ) -> None:
-    """close_task: frees what the pre-flight has opened, since other processes open it again."""
+    """Make a batch's missing runs on this machine, in this process or in several others.
+
+    close_task: frees the model and data that the pre-flight check has loaded.
+    """
     waiting = batch.waiting
     at_once = min(batch.jobs or found.at_once, len(waiting))
     if at_once < 2 and not batch.is_sweep:
@@ -245,7 +250,7 @@ def _modules(batch: RunBatch) -> set[str]:
 
 
 def _may_inherit(batch: RunBatch, close_task: Callable[[], None]) -> bool:
-    """Whether a run could begin with what another has left in a module, a policy or a model."""
+    """Whether runs in one process could pass state on, through a module, a policy or a model."""
     if _modules(batch) or any(own_policies(arm.condition) for arm in batch.waiting):
         return True
     own = [batch.job_for(arm) for arm in batch.waiting if is_external(arm.condition.task)]
@@ -261,7 +266,7 @@ def _may_inherit(batch: RunBatch, close_task: Callable[[], None]) -> bool:
 def _with_cluster(
     batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
 ) -> None:
-    """Let Ray make whole runs. Of a single one, and of one that goes on, it gets the clients."""
+    """Make a batch's missing runs on Ray. A single or resumed run sends it only its jobs."""
     from flame.runtime.compute.ray_executor import check_device
     from flame.study.ray_sweep import Cluster
 
@@ -292,7 +297,7 @@ def _with_cluster(
 
 
 def _adopt(arm: PlannedRun) -> None:
-    """A run that a sweep has made becomes the experiment's own when that asks for it."""
+    """Count a run that a sweep has made as the experiment's own, once that asks for it."""
     if arm.done is not None and arm.is_reported:
         mark(arm.done.path, is_of_sweep=False)
 
@@ -300,11 +305,11 @@ def _adopt(arm: PlannedRun) -> None:
 def _here(
     batch: RunBatch, arms: Sequence[PlannedRun], ui: StudyUi, *, may_leave: bool = False
 ) -> bool:
-    """Make runs in this process: on one core, with memory for one, with `--pool 0`, or if short.
+    """Make runs one after another in this process.
 
-    If a run or a trial changes a user's variable, the next would begin with that. So `may_leave`
-    lets this stop and return True; else it warns. Other state isn't seen, such as a cache that
-    draws random numbers only when it is filled.
+    If a run or a trial changes a user's variable, the next would begin with that. With `may_leave`,
+    this function then stops and returns True; else it warns. Other state isn't seen, such as a
+    cache that draws random numbers only when it is filled.
     """
     modules = _modules(batch) if len(arms) > 1 and batch.world.kind == "sim" else set()
     if (before := changed_by_runs(modules)) and may_leave:
@@ -336,10 +341,10 @@ def _here(
 
 @contextmanager
 def _keeping_error(batch: RunBatch, arm: PlannedRun) -> Iterator[None]:
-    """Give an arm the error that keeps its run from starting, or at which that crashes."""
+    """Store the error at which a run fails in its `arm`, so that the other runs can go on."""
     token = CRASHES.set(crashes := list[Exception]())
     try:
-        with ShortErrors():  # flame's frames would hold model and data
+        with ShortErrors():  # a whole traceback would keep model and data in memory
             yield
     except Warning:  # the user's filters have made it an error
         raise

@@ -1,11 +1,11 @@
-"""The one decision on a requested run: keep, resume, extend, wait or compute.
+"""Decides whether a requested run is kept, resumed, extended, waited for or computed.
 
-A stored run counts if it has the settings of the request, can serve in its world
-(`flame.store.arms`), and was computed from today's data and frozen weights
-(`flame.store.identity`). The user's code, values and inputs must be unchanged too, and so must
-flame's source within a release, unless the user vouches for the change (`run_changes`). A run of
-another release counts with a note, unless that has corrected it, or the user has asked to make it
-again. No function of an algorithm is called for this.
+A stored run is reused if it has the settings of the request, suits its world (`flame.store.arms`),
+and was computed from today's data and frozen weights (`flame.store.identity`). The user's code,
+values and inputs must be unchanged too, and so must flame's source within a release, unless the
+user declares the change harmless (`run_changes`). A run of another release is reused with a note,
+unless a later release has corrected its result, or the user has asked to make it again. This
+decision calls no function of an algorithm.
 """
 
 import os
@@ -63,7 +63,7 @@ UNCHECKED = "counts, but its data can't be checked"
 REFUSED = "was made with a mistake that flame now refuses"
 SPENT_TWICE = "epsilon doesn't add up both runs, unless you go on with `start_from`"
 KEEP = "FLAME_KEEP"
-"""The variable with the marks of the changes for which the user vouches."""
+"""In this environment variable, the user lists the codes of changes that affect no result."""
 UNCHANGED = "ended with the same settings, code and data"
 REASONS: dict[Action, str] = {
     "keep": f"is kept, because it {UNCHANGED}",
@@ -74,14 +74,14 @@ REASONS: dict[Action, str] = {
 
 @dataclass(frozen=True)
 class Decision:
-    """What to do. `reason`, `doubts` and `remarks` are sentences without their subject, a run.
+    """What to do about a requested run. Its texts are sentences that lack their subject, a run.
 
-    run: the stored run that they are about; None if there is none.
-    is_unexpected: the user may not have meant the change that costs a run.
-    doubts: why a new run may have other results. remarks: what changes at most the last bits.
-    uncompared: the user's variables that may have changed, but cost no run.
-    holder: whom to wait for.
-    mark: what keeps the run after all (`run_changes`). wall_s: how long that has taken.
+    run: the stored run that the decision is about; None if there is none.
+    is_unexpected: whether the user may not have meant the change that makes a new run necessary.
+    doubts, remarks: why a new run may have other results; and what changes at most its last bits.
+    uncompared: the user's variables that may have changed, but don't prevent the reuse.
+    holder: the process that is making the run, if this one must wait for it.
+    mark, wall_s: the code with which `FLAME_KEEP` keeps the stored run, and the time that run took.
     """
 
     action: Action = "compute"
@@ -118,14 +118,14 @@ class Decision:
 
 
 def with_uncompared(line: str, names: Sequence[str]) -> str:
-    """Add the variables that a decision hasn't rested on to a line on reused runs."""
+    """Add the names of the variables that weren't compared to a message on reused runs."""
     if not names:
         return line
     return f"{line}; not compared, and perhaps changed: `{'`, `'.join(dict.fromkeys(names))}`"
 
 
 def notice_of(subject: str, decisions: Sequence[Decision]) -> Notice:
-    """Tell the user of runs that one change costs, and how to keep them."""
+    """Return the message on the runs that one change makes outdated, and how to keep them."""
     first, marks = decisions[0], "".join(dict.fromkeys(each.mark for each in decisions))
     took = timedelta(seconds=ceil(sum(each.wall_s for each in decisions)))
     them = "them" if decisions[1:] else "it"
@@ -146,11 +146,14 @@ def opening_task(request: RunRequest) -> Iterator[PreparedRun]:
 
 @one_call()
 def decide(request: RunRequest, open_task: OpenTask | None = opening_task) -> Decision:
-    """Consider all stored runs. open_task: loads the data if that is needed; None trusts them."""
+    """Return what to do about a requested run, given all stored runs.
+
+    open_task: loads the data if they must be compared; None takes them to be unchanged.
+    """
     refused, has_sites = list[Decision](), False
     for run, offer in _offers(request):
-        with suppress(TelemetryError):  # a damaged run spares nothing
-            # That inputs have changed is known by now, and this run can't show which it had.
+        with suppress(TelemetryError):  # a damaged run is never reused
+            # Another run has shown that inputs changed, and this one didn't record which it had.
             had = origin_of(run)
             lacks_values = request.origin.values and had.values is None
             if refused and run.ended and (lacks_values or (has_sites and not had.sites)):
@@ -163,7 +166,7 @@ def decide(request: RunRequest, open_task: OpenTask | None = opening_task) -> De
 
 
 def _offers(request: RunRequest) -> Iterator[tuple[RunDir, Decision]]:
-    """Yield each stored run with what it is good for if it has today's inputs, the best first."""
+    """Yield the stored runs with how each could be reused if nothing has changed, best first."""
     offers = []
     for run in request.equal_runs():
         with suppress(TelemetryError):
@@ -200,7 +203,7 @@ def _offer(run: RunDir) -> Decision:
 def judge(
     run: RunDir, offer: Decision, request: RunRequest, open_task: OpenTask | None
 ) -> Decision:
-    """Return the offer with what the user should know, or else why the run doesn't count."""
+    """Return `offer` with its notes if the stored run is up to date, and else why it isn't."""
     record = record_of(run)
     change = change_since(run, record, request, _doubts(run, request, record is not None))
     if run.corrections and offer.action not in ("wait", "compute"):
@@ -222,7 +225,7 @@ def judge(
     if offer.action != "keep" and _needs_trust(run):
         return Decision.to_replace(run, UNTRUSTED, is_unexpected=True)
     if offer.action == "keep" and open_task and lacks_last_score(run):
-        # Its table says so if this fails, as in a folder that is only read.
+        # If this evaluation fails, as in a read-only folder, the run's table says so.
         with (
             suppress(OSError, ConfigError, TelemetryError),
             open_task(request) as prepared,
@@ -237,13 +240,13 @@ def judge(
     return replace(
         offer,
         doubts=[*filter(None, [precision, accident])],
-        remarks=found.remarks if offer.action == "keep" else (),  # a run that goes on says them
+        remarks=found.remarks if offer.action == "keep" else (),  # a resumed run reports them
         uncompared=[*change.uncompared, *found.uncompared],
     )
 
 
 def _doubts(run: RunDir, request: RunRequest, has_record: bool) -> dict[str, str]:
-    """Return why a run may be outdated although no input is known to differ, each by a digest."""
+    """Return the reasons why a run may be outdated although no input is known to differ."""
     found, remote = {}, run.world.joining if has_record and is_finished(run) else ()
     if files := flame_edits(run).files:
         today = short_digest(ascii(todays_code().marks).encode())
@@ -264,15 +267,15 @@ def _needs_trust(run: RunDir) -> bool:
     try:
         with CODE_LOCK:
             run.code_to_run()
-    except TelemetryError as error:  # an attempt to continue it names any other
+    except TelemetryError as error:  # other errors are reported when the run is resumed
         return isinstance(error, UntrustedCode)
     return False
 
 
 def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> tuple[Differences, str]:
-    """Compare data, weights and hosts. The data are loaded once for all runs that share them.
+    """Compare a stored run's data, weights and hosts with today's.
 
-    Also returns any other reason why the run doesn't count.
+    Also returns any other reason not to reuse it. The data are loaded once for all runs.
     """
     of_code = {name: getattr(Origin(), name) for name in OF_THE_CODE}
     before = replace(origin_of(run), flame=(), extends=None, baseline=None, **of_code)

@@ -1,7 +1,7 @@
 """Records the files and variables that a run's code reads, as a compiler records its headers.
 
-A file that the run writes is an output, and no input. The files of lazy samples and huge files of
-data are left out, since the digests of their rows stand for them.
+A file that the run writes is an output, and no input. The files that a dataset reads sample by
+sample, and huge files of data, are left out, since the digests of the data cover them.
 """
 
 import os
@@ -32,20 +32,24 @@ from flame.user_code.secrets import listed_names
 
 Key = tuple[str, str, bool]
 READ_BY: dict[Key, tuple[Input, list[CodeType]]] = {}
-"""What this process has last read under each name, with the user's functions that have asked."""
+"""The last state in which this process has read each input, and the user's functions that did."""
 UNUSED: list[Collection[str]] = [()]
-"""The definitions that don't count of each code that is being run, innermost last."""
+"""For each running copy of code, innermost last, the definitions that its digest leaves out."""
 
 
 class Handover(NamedTuple):
-    """What another process needs. run: the folder that has the record, once there is one."""
+    """What another process needs to record inputs for a run. run: its folder, once that exists."""
 
     run: Path | None = None
     ignored: Sequence[str] = ()
 
 
 class InputRecorder:
-    """seen: by how, name, and whether it is for data. inherited: see `cached_inputs`."""
+    """Collects the files and variables that the user's code uses in this process.
+
+    seen: the inputs so far, by the kind of access, the name, and whether they are data.
+    inherited: the inputs that earlier runs have read into a cache (`cached_inputs`).
+    """
 
     def __init__(self, run: Path | None = None) -> None:
         self.run, self.ignored, self._folder = run, ignored_names(), os.getcwd()
@@ -80,7 +84,7 @@ class InputRecorder:
         if use.how == "written":
             yield Input("written", use.name, inputs.digest_of_variable(name, use.value))
         elif use.purpose != "code" and os.path.exists(os.environ.get(name, "")):
-            return  # it says where the data are, which have their own digests
+            return  # the variable only says where the data are, and these have their own digests
         elif not any(("written", use.name, is_data) in self.seen for is_data in (False, True)):
             yield look_at("read", use.name)
 
@@ -93,17 +97,20 @@ class InputRecorder:
         try:
             with open(self.run / (inputs.NAME if os.getpid() == self._pid else own), "ab") as file:
                 file.write(inputs.lines_of(new.values()))
-        except OSError:  # a record with a gap is worse than none
+        except OSError:  # an incomplete record could let an outdated run be reused
             with suppress(OSError):
                 (self.run / inputs.NAME).unlink()
 
     def take_new(self) -> list[Input]:
-        """Return what a process on another host must send to the launcher."""
+        """Return the inputs since the last call, which a remote process sends to the launcher."""
         new, self._taken = [*self.seen.values()][self._taken :], len(self.seen)
         return new
 
     def begin(self, run: Path, homes: Mapping[str, str], earlier: Iterable[Input] = ()) -> None:
-        """Write the record so far, and from now on each new input. earlier: of its first part."""
+        """Write the inputs so far into the run's folder, and from now on each new one.
+
+        earlier: the inputs that a resumed run has recorded before.
+        """
         names = {each.name for each in self.seen.values()}
         self.add(each for each in self.inherited if each.name not in names)
         self._unseen = [Input("written", name) for name in _written_unseen(run)]
@@ -111,7 +118,7 @@ class InputRecorder:
         self.run, self._pid = run.absolute(), os.getpid()
 
     def end(self) -> None:
-        """Join the files of all processes."""
+        """Join the inputs that all processes of the run have recorded into one file."""
         run, self.run = self.run, None
         if run is not None and (record := inputs.read_record(run)) is not None:
             found = dict.fromkeys(settled([*dict.fromkeys(record.inputs)]))
@@ -124,7 +131,7 @@ _sent_names: list[str] = []
 
 @contextmanager
 def recording(recorder: InputRecorder) -> Iterator[None]:
-    """Let only this recorder listen, since the launcher's run may make way for a stored one."""
+    """Send all accesses to this recorder alone, even while another run's is open."""
 
     def listen(use: Use) -> None:
         if _recorders[-1] is recorder:
@@ -166,7 +173,7 @@ def _key(each: Input) -> Key:
 
 
 def _written_unseen(run: Path) -> list[str]:
-    """Return the run's own folder, and the logs that are open already. Only Linux tells modes."""
+    """Return outputs that no hook sees: the run's folder, and on Linux the open log files."""
     names = {str(run), os.path.realpath(run)}
     with suppress(psutil.Error, OSError):
         held = psutil.Process().open_files()
@@ -208,7 +215,7 @@ class Outputs(NamedTuple):
     paths: set[str]
 
     def explain(self, each: Input) -> bool:
-        """Whether the run's own writing accounts for any change of an input."""
+        """Whether the run itself has written this input, or a file in it or matching it."""
         if not self.paths or each.is_variable:
             return False
         path = os.path.abspath(each.name)
@@ -224,7 +231,7 @@ class Outputs(NamedTuple):
 
 
 def settled(found: list[Input]) -> Iterator[Input]:
-    """Tell inputs from outputs, and put the files of a folder in its place."""
+    """Yield a finished run's record: its outputs apart, and a folder as the files in it."""
     yield from (each for each in found if each.is_variable or each.how == CALLED)
     files = [each for each in found if not (each.is_variable or each.how == CALLED)]
     written = _written(files)
@@ -244,7 +251,7 @@ def settled(found: list[Input]) -> Iterator[Input]:
 
 
 def _written(files: list[Input]) -> list[Input]:
-    """`wandb.save`, for one, leaves its file as it is."""
+    """Return the files that a run has changed. A call such as `wandb.save` may change none."""
     first = {each.name: each for each in reversed(files) if each.how != "probed"}
     read = {each.name for each in files if each.how == "read"}
     written = {}
@@ -263,7 +270,10 @@ def _kind(file: str) -> tuple[str, str]:
 
 
 def _inside(folder: Input, kinds: set[tuple[str, str]]) -> Iterator[Input]:
-    """kinds: the folder and the ending of each file that the run was seen to touch."""
+    """Yield the files and patterns by which a folder that the run has used is compared.
+
+    kinds: the folder and the ending of each file that the run was seen to touch.
+    """
     path, start = os.path.abspath(folder.name), escape(folder.name)
     is_project = Path.cwd().is_relative_to(path)
     if folder.how == "listed":  # a new file counts if the run has read others like it
