@@ -17,22 +17,24 @@ from flame.study.study import _elsewhere
 from tests.methods.algorithm.small import Small, X, Y, condition, digests, said
 
 pytestmark = pytest.mark.slow
+CALLS = Path(".cache/calls")  # a write to any other file would end the trial
 
 
 @pytest.fixture(autouse=True)
 def in_a_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    CALLS.parent.mkdir()
 
 
 def note(call):
-    with open("calls", "a") as file:
+    with CALLS.open("a") as file:
         print(call, file=file)
 
 
 def calls():
     """Return how often the task was opened and `fit` was called since the last time."""
-    lines = Path("calls").read_text().split()
-    Path("calls").unlink()
+    lines = CALLS.read_text().split()
+    CALLS.unlink()
     return lines.count("open"), lines.count("fit")
 
 
@@ -183,7 +185,7 @@ class ThroughAGlobal(flame.Algorithm):
 def test_a_fit_that_changes_a_global_is_called_in_every_round():
     with pytest.warns(UserWarning, match="changes the global `SEEN`"):
         flame.run(condition(ThroughAGlobal()), flame.World(pool=0))
-    assert Path("calls").read_text().split()[-3:] == ["4", "4", "4"]
+    assert CALLS.read_text().split()[-3:] == ["4", "4", "4"]
 
 
 class Proximal(flame.Algorithm):
