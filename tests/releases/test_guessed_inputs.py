@@ -1,6 +1,5 @@
 """Runs for which an earlier release has guessed a loss, a scale or a unit."""
 
-import warnings
 from unittest.mock import patch
 
 import pytest
@@ -51,10 +50,9 @@ def test_only_a_begun_run_goes_on_with_a_trace_that_has_no_unit(tmp_path):
             condition(network=network, stop={"rounds": rounds}), runs=tmp_path / folder
         )
 
-    with patch("flame.launch.preflight.checks.trial_findings.unclear_traces", return_value=()):
+    with patch("flame.launch.preflight.preparation.unclear_traces", return_value=()):
         old = run(1, "old")
     assert_refused(lambda: run(2, "new"), "`bandwidth` has no known unit", "`rate_unit: Mbit/s`")
     meant = run(2, "new", up_format={"rate_unit": "Mbit/s"})
-    with warnings.catch_warnings(action="ignore"):  # it may be told of the doubt
-        longer = resume_run(old.path, lambda _: Ui(), print, ["stop.rounds=2"])
+    longer = resume_run(old.path, lambda _: Ui(), print, ["stop.rounds=2"])
     assert longer.virtual_s == meant.virtual_s

@@ -129,7 +129,8 @@ def test_only_traces_with_another_column_or_clock_count(text, was_misread):
 
 def test_a_run_with_another_column_of_its_trace_is_corrected():
     Path("link").write_text("time,goodput,loss_rate\n0,1,0.1\n")
-    new = flame.run(condition(network={"up_trace": "link"}), runs="runs")
+    network = {"up_trace": "link", "up_format": {"rate_unit": "Mbit/s"}}
+    new = flame.run(condition(network=network), runs="runs")
     assert not RunDir(new.path).corrections
     assert RunDir(of_release(new, "0.14.0")).corrections == {"trace_columns"}
     assert not RunDir(of_release(new, "0.13.0")).corrections

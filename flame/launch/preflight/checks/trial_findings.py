@@ -7,7 +7,6 @@ from operator import attrgetter
 from statistics import fmean
 
 from flame.config.condition import Condition
-from flame.config.fleet.link_traces import unclear_traces
 from flame.config.fleet.system_model import SystemModel
 from flame.config.stop_rules import COUNTS
 from flame.core.metric_direction import (
@@ -70,7 +69,6 @@ def judge(condition: Condition, facts: Facts, notes: TrialNotes) -> list[str | D
     warnings += [*_undeclared_error(condition, facts), *_unused_samples(condition, facts)]
     warnings += _doubts_on_system_model(condition)
     warnings += _doubts_on_stop_rule(condition)
-    warnings += unclear_traces(condition.network)
     if condition.has_users_method:
         warnings += _doubts_on_class(condition)
     if notes.ignores_rows:
