@@ -165,6 +165,8 @@ class LearningRun:
 
     window = 1
     """Evaluations in a row after which a score counts as reached."""
+    wants_costs = True
+    """Without them, the curve has no traffic, work and energy, and far fewer records are read."""
 
     def __init__(self, run: RunDir) -> None:
         self.run = run
@@ -466,7 +468,7 @@ class LearningRun:
     @cached_property
     def _totals(self) -> pl.DataFrame:
         """The costs so far, for each row of `rounds`."""
-        return CostLedger(self.run, self.rounds).totals()
+        return CostLedger(self.run, self.rounds).totals(are_wanted=self.wants_costs)
 
     @property
     def last_cost(self) -> CostSoFar:

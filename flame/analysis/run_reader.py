@@ -136,6 +136,10 @@ class OpenedRun(ListedRun):
         """Whether a table leaves the cell of a column or a measure empty."""
         return self.withholds(name) or self.lacks_shared_model(name)
 
+    def cell(self, name: str) -> float | None:
+        """Return the last value of a column or a measure, as a table shows it."""
+        return None if self.is_blank(name) else self.final(name)
+
     def reported(self, measure: str, metric: str) -> float | None:
         """Return the `last` score or one of `MEASURES`, with a `main_metric` as the score."""
         if measure in OF_THE_SCORE and metric != "score" and self.curve.height:
@@ -183,7 +187,7 @@ class OpenedRun(ListedRun):
         self, target: float, column: str, metric: str = "score", window: int = 1
     ) -> float | None:
         """Return a cost of the evaluation with which `window` in a row first reached `target`."""
-        if not self.has_cost(column) or self.withholds(column):
+        if not self.has_cost(column) or self.withholds(column) or self.lacks_shared_model(metric):
             return None
         return self.reaching(target, metric, window).row.get(column)
 
@@ -222,8 +226,13 @@ def read_runs(paths: Iterable[Path], run_set: str | None) -> tuple[list[OpenedRu
                     runs.setdefault(inner.resolve(), open_run(run, winners, is_named=False))
             except TelemetryError as error:
                 unreadable.append(f"left out: {error}")
-    earlier = of_earlier_code([run.shown for run in runs.values() if run.is_whole])
-    return [replace(run, has_earlier_code=run.name in earlier) for run in runs.values()], unreadable
+    return with_earlier_code([*runs.values()]), unreadable
+
+
+def with_earlier_code(runs: Sequence[OpenedRun]) -> list[OpenedRun]:
+    """Set `has_earlier_code`, which depends on the other runs."""
+    earlier = of_earlier_code([run.shown for run in runs if run.is_whole])
+    return [replace(run, has_earlier_code=run.name in earlier) for run in runs]
 
 
 def runs_in(folder: Path) -> list[Path]:
@@ -244,7 +253,9 @@ def runs_in(folder: Path) -> list[Path]:
     return found
 
 
-def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = True) -> OpenedRun:
+def open_run(
+    run: RunDir, winners: Winners | None = None, *, is_named: bool = True, wants_costs: bool = True
+) -> OpenedRun:
     """Read one run. Raises TelemetryError."""
     ending = run.verdict
     verdict = ending.verdict if ending else UNFINISHED
@@ -256,6 +267,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
     has_records = isinstance(run, CurveFile) or any(run.path.glob("telemetry/*"))
     if verdict not in ("CRASH", UNFINISHED) or has_records:
         learned = read_learning(run)
+        learned.wants_costs = wants_costs
         curve, score_name, costs = learned.curve, learned.score, learned.optional_costs
         is_personal, audit, meaning = learned.is_personal, learned.audit, learned.meaning
         task_score, sign, basis = learned.task_score, learned.sign, learned.basis

@@ -12,7 +12,7 @@ from flame.config.condition import Condition
 from flame.config.world import World
 from flame.core.events import StopAsked
 from flame.core.messages import SERVER
-from flame.core.progress import Progress
+from flame.core.time import in_seconds
 from flame.launch.folder.stop_requests import StopRequest
 from flame.launch.policy_guards import draw_guard
 from flame.launch.preflight.preparation import PreparedRun
@@ -98,11 +98,11 @@ def simulate(
             verdict = verdict_of(roles.server, outcome.verdict, outcome.reason, outcome.wall_s)
     except Exception as error:  # the run's folder must say why it has failed
         _keep_error(path, "".join(format_exception(error)), error)
-        verdict = Verdict("CRASH", describe_error(error))
+        verdict = replace(watcher.so_far, reason=describe_error(error))
         if isinstance(error, BrokenExecutor | EOFError | ConnectionError) and (
             why := asked.after_a_death()
         ):
-            verdict = Verdict("INTERRUPTED", why, watcher.at.cycle, watcher.at.model_version)
+            verdict = replace(verdict, verdict="INTERRUPTED", reason=why)
     write_verdict(path, verdict)
     return verdict
 
@@ -223,7 +223,7 @@ class _Watcher:
         self.ui, self._asked, self._earlier_cycles = ui, asked, earlier_cycles
         self._ceilings: Ceilings | None = ceilings
         self._sampled, self.is_stopping = 0.0, False
-        self.meter, self.at = Meter(), Progress()
+        self.meter, self.so_far = Meter(), Verdict("CRASH", "")
         self.cpu: CpuLog
 
     def saw(self, now: int, record: AggRound | AggEval) -> None:
@@ -231,16 +231,18 @@ class _Watcher:
             self.ui.scored(record.score, record.loss)
             self.ui.evaluated(record)
             return
-        self.at, now_s = record.at.after(committed=record.committed), monotonic()
+        at, now_s = record.at.after(committed=record.committed), monotonic()
+        times = record.wall_s or 0.0, in_seconds(now)
+        self.so_far = Verdict("CRASH", "", at.cycle, at.model_version, None, *times)
         # Time limits leave out the cycles that a resume repeats, or a short one would never
         # advance.
-        if self._ceilings is not None and self.at.cycle <= self._earlier_cycles:
+        if self._ceilings is not None and at.cycle <= self._earlier_cycles:
             self._ceilings.begin_anew()
         if now_s - self._sampled >= SAMPLE_S:
             self._sampled = now_s
             self.meter.sample()
             self.cpu.write_if_due()
-        self.ui.closed(now, record.wall_s or 0.0, self.at, record.in_flight)
+        self.ui.closed(now, record.wall_s or 0.0, at, record.in_flight)
 
     def stop_asked(self) -> StopAsked | None:
         if self._ceilings is not None and (reached := self._ceilings.reached()):

@@ -88,11 +88,11 @@ class CostLedger:
     def __init__(self, run: RunDir, closes: pl.DataFrame) -> None:
         self._run, self._frame, self._closes = run, run.telemetry.frame, closes
 
-    def totals(self) -> pl.DataFrame:
+    def totals(self, *, are_wanted: bool = True) -> pl.DataFrame:
         """Return a row for each closed cycle, with a column for each cost until its close."""
         columns = []
         for cost in COSTS:
-            total = self._total(cost)
+            total = self._total(cost) if are_wanted else None
             if total is not None and (total.sum() or not cost.is_optional):
                 columns.append(total)
             elif not cost.is_optional:

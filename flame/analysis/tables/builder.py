@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from operator import methodcaller
 from typing import Any
 
@@ -64,7 +65,7 @@ Value = Callable[[OpenedRun], float | None]
 SpanOf = Callable[[OpenedRun], Span | None]
 
 
-class _MeasureMaker:
+class ColumnMaker:
     """Makes the columns of numbers. Its arguments are those of `make_table`."""
 
     def __init__(
@@ -96,11 +97,16 @@ class _MeasureMaker:
     ) -> NumberColumn:
         """Return a cost until `window` evaluations in a row had reached the target."""
         metric = main_metric(self._runs)
-        seen = {run: run.reaching(target, metric, window) for run in self._runs}
+        scored = [run for run in self._runs if not run.lacks_shared_model(metric)]
+        seen = {run: run.reaching(target, metric, window) for run in scored}
+        short = {run for run in scored if not seen[run].row}
         spent = {run: each.row.get(column) for run, each in seen.items() if run.has_cost(column)}
-        apart = with_outdated_rules(self._runs) | {run for run in seen if run.withholds(column)}
-        is_cut_short = any(gets_fewer_updates(run) and not seen[run].row for run in self._runs)
-        until = ["commits"] if is_cut_short else []
+        apart = with_outdated_rules(self._runs)
+        apart |= {run for run in self._runs if run.withholds(column) or run not in seen}
+        until = ["commits"] if any(map(gets_fewer_updates, short)) else []
+
+        def span(run: OpenedRun, *, interpolates: bool = True) -> Span | None:
+            return seen[run].span(column, interpolates=interpolates) if run in seen else None
 
         def factor(arm: Seeds, reference: Seeds) -> SpeedUp:
             scales = (units_of(each[0], column, until) for each in (arm, reference))
@@ -114,10 +120,10 @@ class _MeasureMaker:
             for arm, reference in (self._pairs if speedup else ())
         ]
         missed = [
-            words_for_missed(run.observed.word_for_missed for run in arm if not seen[run].row)
+            words_for_missed(run.observed.word_for_missed for run in arm if run in short)
             for arm in self._arms
         ]
-        found = self._measure(key, column, spent.get, lambda run: seen[run].span(column))
+        found = self._measure(key, column, spent.get, span)
         return replace(
             found,
             title=f"{found.title} to {target:g}",
@@ -127,10 +133,9 @@ class _MeasureMaker:
             speed_ups=factors,
             missed=missed,
             spent=[
-                [last_cost(run.curve, column) for run in arm if not seen[run].row]
-                for arm in self._arms
+                [last_cost(run.curve, column) for run in arm if run in short] for arm in self._arms
             ],
-            spans=self._spans(lambda run: seen[run].span(column, interpolates=False)),
+            spans=self._spans(partial(span, interpolates=False)),
             gaps=[*gaps_to_target([*seen.values()])],
         )
 
@@ -201,7 +206,7 @@ def make_table(
     finals, wanted = finals_and_costs(runs, metrics, target)
     reaching, observed = main_metric(runs), [run.observed for run in runs]
 
-    maker = _MeasureMaker(arms, references, budget)
+    maker = ColumnMaker(arms, references, budget)
     measures = [maker.last_value(name, column) for name, column in finals.items()]
     notes, shown = (
         [*notes, *notes_on_baselines(runs), *tuning_notes(arms)],

@@ -158,7 +158,7 @@ class NumberColumn:
             decimals = 0
 
         def text(value: float, sign: str = "") -> str:
-            return f"{value / size:{sign}.{decimals}f}"
+            return number_text(value / size, decimals, sign)
 
         cells = [("median " if middles else "") + self.title + (f" ({unit})" if unit else "")]
         by_row = zip_longest(rows, self.comparisons(), self.missed, middles)
@@ -177,6 +177,11 @@ class NumberColumn:
                 spread = "" if row.deviation is None else f" ± {text(row.deviation)}"
                 cells.append(text(row.mean) + spread)
         return cells
+
+
+def number_text(value: float, decimals: int, sign: str = "") -> str:
+    """The score of a model that diverges may have sixty digits, so it gets an exponent."""
+    return f"{value:{sign}.{decimals}f}" if abs(value) < 1e12 else f"{value:{sign}.2e}"
 
 
 def _note_on_medians(measures: Sequence[NumberColumn]) -> Iterator[str]:

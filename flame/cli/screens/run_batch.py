@@ -6,7 +6,7 @@ each ended.
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from math import exp, sqrt
@@ -23,6 +23,7 @@ from flame.analysis.directional_derivative_errors import (
     slope_differences,
 )
 from flame.analysis.run_reader import open_run
+from flame.analysis.tables.paper_table import number_text
 from flame.cli import consoles
 from flame.cli.consoles import table
 from flame.cli.debugger import display
@@ -34,6 +35,7 @@ from flame.config.stop_rules import STOPPED_EARLY
 from flame.config.wording.terms import is_in_rounds
 from flame.config.world import World
 from flame.cumulative_costs import JOULES, SECONDS, Scale
+from flame.errors import TelemetryError
 from flame.launch.pair import Runner, compare, run_both
 from flame.launch.preflight.run_plan import RunPlan
 from flame.launch.results.export_command import server_model_caveat
@@ -83,20 +85,19 @@ class BatchOutcome:
         return self.verdict in GOOD and not self.broke
 
     def take(self, run: Run, shown: Live | Plain | None, *, may_be_kept: bool = False) -> None:
-        """Keep a run that has ended, with its last scores. An earlier run has shown none."""
-        self.run = run
+        """Keep a run that has ended, with its table's scores. An earlier run has shown none."""
+        self.run, condition, task = run, self.condition, self.condition.task
         if shown is not None:
             self.score, self.score_name = shown.state.score, shown.state.score_name
-        may_be_early = self.condition.eval.every > 1 or self.condition.eval.final
-        has_records = self.verdict not in ("CRASH", "INTERRUPTED") and not self.broke
-        if has_records and (may_be_early or (may_be_kept and self.score is None)):
-            opened = open_run(RunDir(run.path))
-            self.score, self.score_name = opened.final("score"), opened.score_name
-            self.scored_round = opened.unscored_rounds and run.commits - opened.unscored_rounds
-        task = self.condition.task
+        may_be_early = condition.eval.every > 1 or condition.eval.final or not self.well
         has_tests = isinstance(task, Task) and type(task).client_test is not Task.client_test
-        if (self.condition.eval.held_out or has_tests) and self.well:
-            self.held_out = run.held_out()
+        has_others = condition.eval.held_out or has_tests or condition.has_personal_scores
+        if may_be_early or has_others or (may_be_kept and self.score is None):
+            with suppress(TelemetryError):  # a crash may have cut its records
+                opened = open_run(RunDir(run.path), wants_costs=False)
+                self.score, self.held_out = opened.cell("score"), opened.cell("held_out")
+                self.score_name = opened.score_name
+                self.scored_round = opened.unscored_rounds and run.commits - opened.unscored_rounds
 
     def fail(self, error: str, err: Console) -> None:
         self.broke = error
@@ -317,11 +318,12 @@ def _cells(end: BatchOutcome) -> dict[str, Text | str]:
         cells["reason"] = Text(run.reason)
     if end.held_out is not None:
         cells["held_out"] = _score(end.held_out)
+    is_early = end.scored_round and end.score is not None
     word = "round" if is_in_rounds(end.condition) else "commit"
     return cells | {
         "cycles": str(run.cycles),
         "commits": str(run.commits),
-        "score": _score(end.score) + (f" ({word} {end.scored_round})" if end.scored_round else ""),
+        "score": _score(end.score) + (f" ({word} {end.scored_round})" if is_early else ""),
     }
 
 
@@ -342,7 +344,7 @@ def _in_one_unit(values: Sequence[float | None], units: Sequence[Scale]) -> list
 
 
 def _score(value: float | None) -> str:
-    return "-" if value is None else f"{value:.3f}"
+    return "-" if value is None else number_text(value, 3)
 
 
 def _scoreboard(pair: BatchPair) -> Text:
