@@ -42,8 +42,9 @@ from flame.errors import ConfigError
 from flame.figures.arms import ArmSet
 from flame.figures.figs_file import Figs
 from flame.figures.script_plots import runs_by_name
-from flame.portal.node_records import summarize
-from flame.portal.run_ranking import choices_of
+from flame.launch.folder.run_list import verdict_of
+from flame.portal.opened_runs import OpenedRuns
+from flame.portal.run_list import listing
 from flame.store.rundir import RunDir
 
 DAYS, RUNS = 5, Path("runs")
@@ -179,17 +180,16 @@ def _of_curve(runs: Any) -> Numbers:
 
 def shown() -> dict[str, Numbers]:
     """Return what each way to look at the folder shows."""
-    summaries = {path: summarize(path, "CRASH") for path in sorted(RUNS.glob("*_main_fedavg_*"))}
-    listed = zip(summaries, choices_of(summaries), strict=True)
+    paths = sorted(RUNS.glob("*_main_fedavg_*"))
+    experiments = listing(OpenedRuns(verdict_of, are_named=False).read(paths))["experiments"]
+    listed = [name for each in experiments for arm in each["arms"] for name in arm["runs"]]
     [drawn] = ArmSet(Figs(Path("figs.yaml")), RUNS, {}, blind=False).all
     return {
         "table": _of_table(flame.open_runs(RUNS)),
         "plot": _of_table(_to_plot(RunFilter([], RUNS, None, [], False), None)),
         "figure": _of_curve(drawn.runs),
         "scripts": _of_curve(runs_by_name([str(RUNS)])["fedavg"]),
-        "portal": _of_curve(
-            [LearningRun(RunDir(path)) for path, its in listed if "is_reported" in its]
-        ),
+        "portal": _of_curve([LearningRun(RunDir(RUNS / name)) for name in listed]),
     }
 
 

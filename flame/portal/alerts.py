@@ -18,6 +18,8 @@ from flame.errors import public_reason
 WINDOW_NS = 10_000_000_000
 GROWN = 3.0
 """An evaluation loss so many times above the first one means that the model diverges."""
+HUGE = 1e30
+"""So does a loss above this, even if it is the first."""
 REFUSALS = 3
 """So many refused updates of one client in a row are an alert."""
 SILENT_S, SLOWER = 60.0, 20.0
@@ -152,7 +154,7 @@ class Alerts:
             yield from self._once(Event("drift", root, "the evaluation loss isn't a number"))
             return
         self._first_loss = loss if self._first_loss is None else self._first_loss
-        if loss > GROWN * self._first_loss >= 0:  # a negative loss has no scale
+        if loss > HUGE or loss > GROWN * self._first_loss >= 0:  # a negative loss has no scale
             told = f"evaluation loss {loss:.3g}, at first {self._first_loss:.3g}"
             yield from self._once(Event("drift", root, told))
 

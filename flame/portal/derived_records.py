@@ -197,7 +197,7 @@ class Derivation:
 
     def _resource(self, line: Record, record: Record) -> Iterator[Record]:
         self.processes[SERVER] = record
-        if line["clock"] == "wall":
+        if line["clock"] == "wall" and self._waits:
             self.now = max(self.now, line["t_ns"] / 1e9)  # it goes on, even if no cycle closes
         yield from self._told(line, self.alerts.waited(ROOT, line))
 

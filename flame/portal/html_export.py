@@ -3,7 +3,7 @@
 Its size is bounded. In a long run one point stands for several cycles. The clients' rows are
 thinned until they fit.
 
-The aim is 2 MB, but no client, run or new best score is left out for that.
+The aim is 2 MB, but no client or run is left out for that.
 """
 
 from collections import defaultdict
@@ -13,20 +13,24 @@ from typing import Any
 
 import orjson
 
-from flame.portal.caveats import CodeNotes, notes_of_tables
+from flame.errors import TelemetryError
 from flame.portal.derived_records import ROOT, SUMMED, Record
 from flame.portal.downsampling import SERIES, thinned
-from flame.portal.node_records import MOST_POINTS, History, ranking
+from flame.portal.node_records import MOST_POINTS, History
+from flame.portal.opened_runs import OpenedRuns, Reading
 from flame.portal.page import Theme, render
-from flame.portal.run_ranking import arms_of, choices_of
-from flame.portal.target_costs import costs_to_targets
+from flame.portal.run_list import listing
+from flame.portal.tables import Comparison
 from flame.store.redaction import for_others
 from flame.store.rundir import RunDir
+from flame.system.warning import warn_user
 from flame.telemetry.metric_tree import Metrics
 
 MOST_BYTES = 1_600_000
 """Of data; the page itself has about 0.15 MB."""
 MOST_LAPS, MOST_EVENTS = 200, 300
+MOST_COSTS, FEWEST_TARGETS = 500, 3
+"""Targets times runs over all tables, unless that leaves a table fewer targets than the second."""
 GROUP_POINTS = 128
 """The rows of a group of clients are thinned no further."""
 SHOWN_BEFORE = 5
@@ -48,9 +52,14 @@ def save(
     parity: the comparisons, as `parity.reports.ladder_card` returns them; None if there are none.
     verdict_of: that of `flame status`.
 
-    Raises TelemetryError if a run can't be read, and OSError if the file can't be written.
+    Raises TelemetryError if no run can be read, and OSError if the file can't be written.
     """
-    histories = [History(run).load() for run in runs]
+    reading = OpenedRuns(verdict_of, are_named=False).read(run.path for run in runs)
+    if not reading.runs:
+        raise TelemetryError("; ".join(reading.unreadable.values()))
+    for note in reading.notes:
+        warn_user(note)
+    histories = [History(run).load() for run in runs if run.path not in reading.unreadable]
     rest = len(orjson.dumps(parity))
     share = max(100_000, (MOST_BYTES - rest) // max(1, len(histories)))
     partings = {
@@ -63,34 +72,36 @@ def save(
         pack(history, share, partings.get(history.run.label), verdict_of(history.run.path))
         for history in histories
     ]
-    notes = CodeNotes().of_run_sets({run.label: run.path for run in runs})
-    for run, each in zip(runs, packed, strict=True):
-        each["meta"]["code_notes"] = notes.get(run.label, [])
-    metas = {run.path: each["meta"] for run, each in zip(runs, packed, strict=True)}
-    for meta, choice in zip(metas.values(), choices_of(metas), strict=True):
-        meta.update(choice)
-    data = {"runs": packed, "parity": parity, "arms": arms_of(runs), "notes": _notes(metas)}
+    listed = listing(reading)
+    tables = _tables(OpenedRuns(verdict_of, are_named=True), reading, listed)
+    data = {"runs": packed, "parity": parity, "list": listed} | tables
     title = ", ".join(dict.fromkeys(history.condition.name for history in histories))
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(render(f"{title} · flame", {"archive": data}, theme), encoding="utf-8")
 
 
-def _notes(metas: Mapping[Path, Record]) -> list[Record]:
-    """Return the notes of the tables that a reader is likely to open, the smallest first.
+def _tables(opened: OpenedRuns, reading: Reading, listed: Record) -> Record:
+    """Return the `tables` that a reader is likely to open, the smallest first, and each `single`.
 
-    These are of a run, a pair, an arm, an experiment, its results, and all runs.
+    These are of a run, a pair, a seed, an arm, an experiment's results, all its runs, and all runs.
     """
-    groups = defaultdict[object, list[Path]](list)
-    for path, meta in metas.items():
-        run_set, is_reported = meta["run_set"], meta.get("is_reported")
-        arm, results = (run_set, meta["group"]), (run_set, is_reported)
-        for key in enumerate((path, meta["run_fp"], arm, results, run_set, None)):
-            groups[key].append(path)
-    tables = sorted(dict.fromkeys(map(tuple, groups.values())), key=len)
-    return [
-        {"runs": [metas[path]["run"] for path in paths], "notes": notes}
-        for paths, notes in zip(tables, notes_of_tables(tables), strict=True)
-    ]
+    groups, singles = defaultdict[object, list[Path]](list), {}
+    reported = {
+        name for each in listed["experiments"] for arm in each["arms"] for name in arm["runs"]
+    }
+    for run in reading.runs:
+        parts = run.name, run.run_fp, run.seed, (run.arm, is_reported := run.name in reported)
+        for key in enumerate((*parts, is_reported, None)):
+            groups[run.run_set, key].append(run.path)
+        groups[None].append(run.path)
+    sets, tables = sorted(dict.fromkeys(map(tuple, groups.values())), key=len), []
+    most = max(FEWEST_TARGETS, MOST_COSTS // sum(map(len, sets)))
+    for paths in sets:
+        comparison = Comparison(opened.read(paths))
+        table = comparison.table()
+        singles |= (own := table.pop("single"))
+        tables.append(table | {"runs": [*own], "targets": comparison.saved_targets(most)})
+    return {"tables": tables, "single": singles}
 
 
 def pack(
@@ -110,9 +121,8 @@ def pack(
     lanes = history.lanes(ROOT, first, len(clients))
     del lanes["bars"]  # the page draws `jobs`
     packed: Record = {
-        "meta": history.meta(state) | ranking(history.run),
+        "meta": history.meta(state),
         "nodes": {path: history.node(path) for path in inner},
-        "targets": costs_to_targets(history.run),
         "events": _events(history.since(ROOT)),
         "lanes": lanes,
         "rows": {ROOT: _node(history, ROOT, MOST_POINTS)},

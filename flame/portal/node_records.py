@@ -20,13 +20,10 @@ from typing import Any
 import orjson
 
 from flame.analysis.run_metrics import is_federated
-from flame.analysis.run_reader import open_run
-from flame.analysis.tuning.best_settings import is_on_test_set, tie_breaker, tuning_metric
 from flame.config.checks.differences import flat_settings
 from flame.config.wording.descriptions import describe_parts, may_schedule
 from flame.config.wording.terms import is_in_rounds
 from flame.core.availability_trace import AnyTrace
-from flame.core.metric_direction import sign_of
 from flame.core.time import SECOND
 from flame.errors import ConfigError, TelemetryError
 from flame.fleet.availability import unfolding_traces
@@ -34,10 +31,8 @@ from flame.fleet.client_costs import ClientCosts
 from flame.portal.derived_records import ROOT, VERSION, Derivation, Record
 from flame.portal.downsampling import SERIES, series_of, thinned
 from flame.portal.job_timeline import bars_of, drawn_job, duration_ns
-from flame.portal.table_values import listed_values, needs_all_records
 from flame.portal.telemetry_tail import RewoundError, Tail
 from flame.store.arms import arm_of, world_settings
-from flame.store.files.caveats import accident_of
 from flame.store.files.counted_work import read_work
 from flame.store.files.final_scores import last_evaluation
 from flame.store.redaction import shown_reason
@@ -415,21 +410,15 @@ def _why_cut_short(run: RunDir, verdict: Verdict) -> str | None:
     return verdict.reason + way_on
 
 
-def summarize(path: Path, verdict: str) -> Record:
-    """Return what a list of runs shows of one. Of one that goes on, that is its last evaluation.
+def summarize(run: RunDir, verdict: str) -> Record:
+    """Return what a list of runs says of one, besides its numbers.
 
     verdict: as `flame status` has it.
     """
-    try:
-        run = RunDir(path)
-        meta = History(run).meta(verdict) | {"score": None}
-        if any(path.glob("telemetry/*")):  # else it is just starting, or has failed to
-            meta |= ranking(run)
-    except TelemetryError as error:
-        return {"run": path.name, "verdict": [verdict, str(error)]}
+    meta = History(run).meta(verdict)
     for long in ("keys", "libraries"):
         del meta[long]
-    return meta | {"verdict": meta["verdict"] or [verdict, ""], "outcome": _outcome(path)}
+    return meta | {"verdict": meta["verdict"] or [verdict, ""], "outcome": _outcome(run.path)}
 
 
 def _outcome(run: Path) -> str | None:
@@ -441,37 +430,6 @@ def _outcome(run: Path) -> str | None:
         return None
     except OSError, ValueError, LookupError, TypeError:
         return "unreadable"
-
-
-def ranking(run: RunDir) -> Record:
-    """Return what a run's rivals share with it, the value that ranks them, score and costs.
-
-    Raises TelemetryError.
-    """
-    last = last_evaluation(run)
-    score, loss, stamp = last.get("score"), last.get("loss"), last.get("stamp_ns")
-    found, method, arm = last.get("metrics", {}), run.condition.method, arm_of(run)
-    metric = "validation_score" if "validation_score" in found else "score"
-    value = found.get("validation_score", score)
-    declared = run.telemetry.frame("run_meta")
-    sign, name = sign_of(declared["lower_is_better"].any()), declared["score"].drop_nulls().first()
-    listed = {"score": score, "time": stamp and stamp / SECOND, "score_name": name or "accuracy"}
-    if needs_all_records(run, last):
-        opened = open_run(run)
-        value, listed = opened.final(metric := tuning_metric([opened])), listed_values(opened)
-    by = "the test set" if is_on_test_set(metric) else "validation data"
-    loss = (found | {"loss": loss}).get(tie_breaker(metric))
-    rivalry = [arm.condition_fp, arm.kind, arm.world, method.type]
-    return {
-        "rivalry": " ".join(rivalry),
-        "tuned": {
-            "value": None if accident_of(run) else value,
-            "sign": sign,
-            "loss": loss,
-            "by": by,
-        },
-        **listed,
-    }
 
 
 def _declaration(name: str, score: str) -> Record:

@@ -3,19 +3,34 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
 import orjson
 from starlette.types import ASGIApp
 
+from flame.launch.folder.run_list import verdict_of
 from flame.portal import server
 from flame.portal.derived_records import Record
 from flame.portal.node_records import History
+from flame.portal.opened_runs import OpenedRuns
+from flame.portal.run_list import listing
+from flame.portal.tables import Comparison
 from flame.store.rundir import RunDir
 
 Answer = tuple[int, bytes]
 App = ASGIApp
+
+
+def listed(*paths: Path) -> Record:
+    """Return the list of these runs, and in `arms` the rows of all its experiments."""
+    found = listing(OpenedRuns(verdict_of, are_named=False).read(paths))
+    return found | {"arms": [arm for each in found["experiments"] for arm in each["arms"]]}
+
+
+def compared(*paths: Path) -> Comparison:
+    return Comparison(OpenedRuns(verdict_of, are_named=True).read(paths))
 
 
 class Growing:

@@ -68,7 +68,7 @@ def test_the_columns_of_fine_tuning_and_of_unseen_clients_are_the_tables(reader,
 def test_it_notes_that_personal_models_are_not_scored(reader, tmp_path):
     run = flame.run(flame.Condition(baseline="ditto", **SMALL), runs=tmp_path)
     reader.open(saved([run.path], tmp_path))
-    reader.page.wait_for_selector(".table-notes[data-loaded]")
+    reader.page.wait_for_selector(".table-notes")
     notes = reader.page.locator(".table-notes p").all_inner_texts()
     assert notes == flame.open_runs(run).table().notes
     assert "of the server's model" in notes[-1]
@@ -85,7 +85,8 @@ def test_the_list_names_the_winners_and_leaves_a_sweeps_seed_out(reader, tmp_pat
     file, error = saved(sorted(folder.glob("*_sim")), tmp_path), results.finals()["score"][0]
     reader.open(file, "#runs=all")
     assert f"fedavg: method.lr=0.1 with {error:.3f} (1 seed" in reader.text(".winners")
-    assert "leaves out 1 seed that only a sweep has run" in reader.text("#index")
+    assert "sweep" in (note := flame.open_runs(folder).table().notes[0])
+    assert note in reader.text("#index")
     assert "Best of" not in reader.text("#index")
     reader.page.wait_for_selector("#newest")
     assert "server's model" not in reader.text("#newest")
@@ -116,7 +117,7 @@ def test_a_run_that_the_guard_has_ended_is_stalled(reader, tmp_path):
     reader.open(saved([run], tmp_path), f"#runs={run.name}&target=0.99")
     reader.page.wait_for_selector("#targets tbody tr")
     assert reader.text("#targets tbody tr >> td >> nth=1") == "stalled"
-    assert "`stall: null`" in reader.text("#targets")
+    assert "stall" in reader.text(".table-notes")
 
 
 def test_a_run_that_its_rule_has_ended_is_stopped(reader, tmp_path):
@@ -132,7 +133,7 @@ def test_a_scheduler_is_named_without_a_size_of_its_rounds(reader, tmp_path):
     paths = scheduled_study(tmp_path).paths
     reader.open(saved(paths, tmp_path), "#runs=" + ",".join(path.name for path in paths))
     reader.page.wait_for_selector("#targets tbody tr")
-    assert reader.text("#targets").count("=") == 1
+    assert reader.text("#targets table").count("=") == 1
     assert "clients_per_round=2" in reader.text("#targets")
 
 
@@ -153,4 +154,4 @@ def test_beside_personal_models_all_costs_are_those_of_the_table(reader, tmp_pat
     reader.page.wait_for_selector("#targets tbody tr")
     assert "held-out accuracy of at least" in reader.text("#targets")
     shown = [reader.text(f"#targets tbody tr >> nth={row} >> td >> nth=1") for row in (0, 1)]
-    assert shown == [str(each or "never") for each in rounds]
+    assert [None if cell == "never" else float(cell) for cell in shown] == rounds

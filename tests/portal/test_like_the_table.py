@@ -9,9 +9,9 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
-from flame.portal.node_records import History, summarize
-from flame.portal.target_costs import costs_to_targets
+from flame.portal.node_records import History
 from flame.store.rundir import RunDir
+from tests.portal.asking import compared, listed
 from tests.portal.browsing import needs_chromium
 from tests.portal.served import serving
 from tests.results.forecasting import Declared
@@ -48,7 +48,7 @@ def page(browser, address):
         page, errors = context.new_page(), []
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.goto(address)
-        page.wait_for_selector("#newest .table-notes[data-loaded]")
+        page.wait_for_selector("#newest .table-notes")
         yield page
     assert errors == []
 
@@ -74,12 +74,12 @@ def test_the_leading_score_the_empty_cells_and_the_notes_are_the_tables(folder, 
     assert page.locator(".table-notes p").all_inner_texts() == table.notes != []
 
     page.check("text=mean over seeds")
-    listed = {row[0].split()[0]: row[2:4] for row in rows_of(page, "#index tbody")}
-    assert listed == {row[0]: row[2:4] for row in table.cells()[1:]}
+    means = {row[0].split()[0]: row[2:4] for row in rows_of(page, "#index tbody")}
+    assert means == {row[0]: row[2:4] for row in table.cells()[1:]}
 
     page.click("#newest h2 a")
     page.wait_for_selector("#targets tbody tr")
-    page.wait_for_selector("main > div > .table-notes[data-loaded]")
+    page.wait_for_selector("main > div > .table-notes")
     assert page.locator(".table-notes p").all_inner_texts() == table.notes
     head, *shown = rows_of(page, "#results")
     assert head[:3] == titles[2:]
@@ -151,9 +151,9 @@ def test_a_comparison_has_the_visible_runs_and_begins_at_its_top(page):
 def test_a_comparison_that_cannot_be_read_spoils_only_its_cell(folder, content):
     file = min(folder.glob("*_sim")) / "parity.json"
     file.write_text(content)
-    listed = summarize(file.parent, "COMPLETED")
+    (entry,) = listed(file.parent)["runs"]
     file.unlink()
-    assert (listed["outcome"], listed["baseline"]) == ("unreadable", "fedavg")
+    assert (entry["outcome"], entry["baseline"]) == ("unreadable", "fedavg")
 
 
 @needs_chromium
@@ -183,14 +183,15 @@ def test_each_baseline_has_the_score_and_the_traffic_of_its_table(settings, tmp_
         results, run = flame.open_runs(path), RunDir(path)
         usual = results.table().frame.select("^.*_mean$")
         traffic = results.table(metrics="bytes").frame["bytes_mean"].item()
-        listed, last = summarize(path, "COMPLETED"), costs_to_targets(run)["last"]
-        assert f"{listed.get('main_metric', 'score')}_mean" == usual.columns[0], path.name
+        (entry,), table = listed(path)["runs"], compared(path).table()
+        last = table["rows"][0]["values"]
+        assert f"{table['metric']}_mean" == usual.columns[0], path.name
         for column, value in usual.row(0, named=True).items():
             name = column.removesuffix("_mean")
-            assert last[name]["value"] == listed.get(name, value) == value, (path.name, name)
+            assert last[name] == entry["values"][name] == value, (path.name, name)
         total = History(run).load().node("root")["total"]
         sent = total.get("bytes_up", 0) + total.get("bytes_down", 0)
-        assert last.get("bytes", {}).get("value") == (sent or None) == traffic, path.name
+        assert last["bytes"] == (sent or None) == traffic, path.name
 
 
 @pytest.mark.warns("times on `phones` are uncertain")

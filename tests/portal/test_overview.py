@@ -103,7 +103,7 @@ def test_the_chart_has_the_numbers_of_the_curves(served, page):
         label: [pytest.approx(run.curve()[name].to_list()) for name in ("time", "score")]
         for label, run in zip(("fedavg", "fedprox"), results, strict=True)
     }
-    assert {url.partition("?")[0] for url in asked} <= {"", "runs", "arms", "scores", "notes"}
+    assert {url.partition("?")[0] for url in asked} <= {"", "runs", "table", "scores"}
 
 
 @needs_chromium

@@ -3,7 +3,7 @@
 import pytest
 
 import flame
-from flame.portal.node_records import summarize
+from tests.portal.asking import listed
 from tests.tasks.measured import OwnSets, condition
 
 
@@ -16,7 +16,9 @@ class WithCommonTest(OwnSets):
 @pytest.mark.slow
 @pytest.mark.parametrize(("method", "metric"), [("fedrep", "held_out"), ("local_sgd", "score")])
 def test_personal_models_are_ranked_by_the_clients_own_test_sets(method, metric, tmp_path):
-    run = flame.run(condition(WithCommonTest(), method), flame.World(pool=0), runs=tmp_path)
-    last = run.curve().row(-1, named=True)
-    assert last["held_out"] != last["score"]
-    assert summarize(run.path, run.verdict)["tuned"]["value"] == last[metric]
+    made = (condition(WithCommonTest(), {"type": method, "lr": lr}) for lr in (1e-4, 0.1))
+    runs = [flame.run(each, flame.World(pool=0), runs=tmp_path) for each in made]
+    found = listed(*(run.path for run in runs))
+    (best,) = (arm for arm in found["arms"] if arm["is_best"])
+    assert found["experiments"][0]["metric"] == metric
+    assert best["values"][metric] == max(run.curve()[metric][-1] for run in runs)

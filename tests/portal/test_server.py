@@ -16,10 +16,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from flame.portal import server
 from flame.portal.derived_records import ROOT, Record
 from flame.portal.node_records import MOST_ROWS, concerns
-from flame.portal.target_costs import costs_to_targets
-from flame.store.rundir import RunDir
 from tests.parity.fixtures import asynchronous, write_run
-from tests.portal.asking import Growing, get, opened
+from tests.portal.asking import Growing, compared, get, opened
 
 
 @pytest.fixture
@@ -127,7 +125,9 @@ def test_prometheus_gets_the_last_values_of_runs_that_go_on(growing: Growing) ->
 def test_the_costs_to_targets_follow_a_run_that_goes_on(growing: Growing) -> None:
     def scores(part: float) -> list[float]:
         growing.grow(part)
-        return costs_to_targets(RunDir(growing.run.path))["scores"]
+        return [
+            step["target"] for step in compared(growing.run.path).saved_targets(99)["steps"][:-1]
+        ]
 
     before, halfway, whole = scores(0), scores(0.5), scores(1)
     assert before == []

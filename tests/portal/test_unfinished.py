@@ -1,5 +1,6 @@
 """A served page beside runs that are killed, fail, or are resumed and compared while it is open."""
 
+import shutil
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -84,9 +85,13 @@ def tile(page, name):
 def test_a_killed_run_has_crashed_also_in_a_file(portal, reader, tmp_path):
     with held(portal.folder) as (path, process):
         portal.show(path, then=".badge .live")
+        portal.page.wait_for_selector("#score .values >> text=fedavg (running)")
+        assert 0 < portal.page.evaluate("document.querySelector('progress').value") < 1
+        assert "UNFINISHED" not in portal.page.inner_text("main")
         process.kill()
     portal.page.wait_for_selector("#alerts >> text=to go on: flame resume")
     assert "crashed" in portal.page.inner_text(".badge")
+    assert float(portal.page.inner_text("#score .values b")) == float(final_score(path))
     assert (
         path.name + "  CRASH"
         in CliRunner().invoke(app, ["status", "--runs", str(path.parent)]).output
@@ -146,14 +151,14 @@ def test_of_a_repeated_seed_the_later_run_counts(reader, tmp_path):
     former, other, later = (run(tmp_path, seed=seed, stop={"rounds": 1}).path for seed in (1, 2, 1))
     file = tmp_path / "page.html"
     CliRunner().invoke(app, ["portal", "save", *map(str, (former, other, later, "--out", file))])
-    for shown, rows in (
-        ((former, other), ["fedavg\t2"]),
-        ((former, other, later), ["seed 1 (replaced by later ones)\t1", "fedavg\t2"]),
-    ):
-        reader.open(file, "#runs=" + ",".join(path.name for path in shown))
-        reader.page.wait_for_selector("#targets tbody tr")
-        found = reader.page.locator("#targets tbody tr").all_inner_texts()
-        assert ["\t".join(row.split("\t")[:2]) for row in found] == rows
+    reader.open(file, "#runs=" + ",".join(path.name for path in (former, other, later)))
+    reader.page.wait_for_selector("#targets tbody tr")
+    rows = [line.split("\t")[0] for line in reader.text("#results tbody").splitlines()]
+    assert rows == ["seed 1 (replaced by later ones)", "fedavg, mean of 2"]
+    assert reader.text("#targets tbody").startswith("fedavg\t2")
+    reader.open(file, f"#runs={former.name},{other.name}")
+    assert "mean of 2" not in reader.text("#results")  # the page has no means of its own
+    assert "saved with a table of 3 runs" in reader.text(".table-notes")
 
 
 class Failing(flame.Algorithm):
@@ -297,8 +302,41 @@ def test_a_missed_seed_gives_the_median_of_the_table(portal):
     target = (lowest + second) / 2
     portal.show(*(each.path for each in runs))
     portal.page.fill("#targets input", str(target))
+    portal.page.wait_for_selector("#targets [aria-busy]", state="detached")
     portal.page.wait_for_selector("#targets th >> text=median rounds")
     cell = flame.open_runs(portal.folder).table(target, ["rounds"]).cells()[1][-1]
     shown = portal.page.inner_text("#targets tbody td >> nth=1")
-    assert shown.replace("\n", " ") == cell.replace(".00", "")
+    assert shown.replace("\n", " ") == cell
     assert shown.endswith("(never in 1 of 3)")
+
+
+def test_the_list_keeps_its_place_and_its_ticks_but_no_deleted_run(portal):
+    page, waiting = portal.page, []
+    paths = [run(portal.folder, seed=seed, stop={"rounds": 2}).path for seed in (1, 2, 3)]
+    portal.show()
+    page.click("text=Select all")
+    page.click(".theme")
+    page.wait_for_selector("[data-theme=dark] main:not([aria-busy])")
+    shutil.rmtree(paths[2])
+    page.wait_for_selector("text=2 runs chosen")
+
+    page.check("text=mean over seeds")
+    page.fill("#index input[type=search]", "seed=1")
+    assert f"\t1\t{final_score(paths[0])}\t" in page.inner_text("#index tbody")
+
+    page.route("**/history?*", lambda route, _: waiting.append(route))
+    with page.expect_request("**/history?*"):
+        page.click("button:text-is('Compare')")
+    page.wait_for_selector("main[aria-busy]")
+    page.go_back()
+    page.wait_for_selector("main:not([aria-busy]) #newest")
+    with page.expect_response("**/table?*") as late:
+        page.unroute("**/history?*")
+    late.value.finished()
+    assert page.inner_text("h1") == "Runs"
+
+    page.click("button:text-is('Compare')")
+    page.check("[aria-label='log y']")
+    page.wait_for_selector("main:not([aria-busy]) [aria-label='log y'][type]:checked")
+    page.wait_for_function("location.hash.includes('logy') && !main.ariaBusy")
+    assert page.evaluate("document.activeElement.ariaLabel") == "log y"

@@ -9,8 +9,8 @@ from flame.analysis.participation import Basis, basis_of
 from flame.launch.progress_ui import Ui
 from flame.launch.results.export_command import export_curves
 from flame.launch.run import RunJob
-from flame.portal.caveats import table_notes
 from flame.store.rundir import RunDir
+from tests.portal.asking import compared
 
 ALWAYS = {"active": [0], "inactive": [9000], "finish_time": 9000}
 LEAVES = {"active": [0, 3000], "inactive": [4.5, 9000], "finish_time": 9000}
@@ -45,7 +45,7 @@ def all_notes(run, folder):
     [*export_curves([run.path], folder / "curves")]
     notes = flame.open_runs(run).table().notes
     assert flame.open_runs(folder / "curves").table().notes == notes
-    assert table_notes([run.path]) == notes
+    assert compared(run.path).table()["notes"] == notes
     return notes
 
 

@@ -6,9 +6,9 @@ import flame
 from flame.analysis.run_metrics import LearningRun
 from flame.errors import ConfigError
 from flame.figures.script_plots import plot_run
-from flame.portal.target_costs import costs_to_targets
 from flame.store.rundir import RunDir
 from tests.methods.algorithm.small import condition
+from tests.portal.asking import compared
 
 WATTS = {"computing": 2.0, "sending": 0.0, "receiving": 0.0, "waiting": 0.0}
 
@@ -69,7 +69,11 @@ def test_the_references_that_share_no_model_have_no_traffic(tmp_path):
         labels = results.plot(**axes).figure.axes[0].get_legend_handles_labels()[1]
         assert [label.split()[0] for label in labels] == ["FedAvg"]
     assert run.curve()["traffic"].is_null().all()
-    assert costs_to_targets(RunDir(run.path))["costs"].keys() & {"time_s", "bytes"} == {"time_s"}
+    assert [cell == "-" for cell in compared(run.path).targets(0)["rows"][0]["cells"]] == [
+        False,
+        False,
+        True,
+    ]
     with pytest.raises(ConfigError, match="no traffic is shown"):
         flame.open_runs(run.path).plot(x="bytes")
     names = {path.stem for path in plot_run(LearningRun(RunDir(run.path)), tmp_path / "figures")}

@@ -18,9 +18,10 @@ from flame.figures.script_plots import with_looks
 from flame.launch.folder.run_list import verdict_of
 from flame.launch.results.export_command import export_tables
 from flame.portal import html_export, server
-from flame.portal.node_records import History, summarize
+from flame.portal.node_records import History
 from flame.store.rundir import RunDir
 from tests.counting.small import GRADIENT, WATTS, TwoLayers, condition, device_file
+from tests.portal.asking import listed
 from tests.portal.browsing import browser, needs_chromium, reader  # noqa: F401
 from tests.refusals import assert_refused
 
@@ -181,8 +182,8 @@ def test_the_portals_rows_add_up_to_the_curve(runs, name):
         assert [row[cost] for row in closes] == [*sums] == pytest.approx(curve[cost].to_list())
     total = history.node("root")["total"]
     assert [total[cost] for cost in COSTS] == pytest.approx(curve[COSTS].row(-1))
-    listed = summarize(runs[name].path, "")
-    assert (listed["time"], listed["energy"]) == pytest.approx(curve["time", "energy"].row(-1))
+    values = listed(runs[name].path)["runs"][0]["values"]
+    assert (values["time_s"], values["joules"]) == pytest.approx(curve["time", "energy"].row(-1))
     paths = map(history.derivation.path_of, history.condition.nodes)
     assert [history.node(path)["device"] for path in paths] == ["board", "slow"] * 2
 
@@ -192,7 +193,7 @@ def test_the_portals_list_has_the_energy_of_a_system_model(tmp_path):
     run = flame.run(made, runs=tmp_path)
     rounds, clients, computing_s = 2, 4, 2 * 0.01
     by_hand = rounds * clients * computing_s * WATTS["computing"]
-    assert summarize(run.path, "")["energy"] == pytest.approx(by_hand)
+    assert listed(run.path)["runs"][0]["values"]["joules"] == pytest.approx(by_hand)
 
 
 def test_the_server_has_the_costs_of_the_table_for_every_target(runs):
@@ -200,22 +201,17 @@ def test_the_server_has_the_costs_of_the_table_for_every_target(runs):
     sources = server.Sources(lambda: paths, lambda _: "COMPLETED", lambda _: None)
     with TestClient(server.application(sources), "http://localhost") as client:
         for name, run in runs.items():
-            found, results = client.get("/targets", params={"run": name}).json(), opened(runs, name)
             for target in run.curve()["score"]:
-                first = next(at for at, score in enumerate(found["scores"]) if score >= target)
-                table = results.table(target).frame.select("^.*_to_target_mean$")
-                assert table.row(0, named=True) == {
-                    f"{column}_to_target_mean": cost["values"][first]
-                    for column, cost in found["costs"].items()
-                }
+                found = client.get("/targets", params={"runs": name, "target": target}).json()
+                assert found["rows"][0]["cells"] == opened(runs, name).table(target).cells()[1][4:]
 
 
 @needs_chromium
 def test_the_page_shows_them_only_where_they_were_recorded(runs, tmp_path, reader):  # noqa: F811
     file, page = tmp_path / "page.html", reader.page
-    html_export.save(file, [RunDir(run.path) for run in runs.values()], None, verdict_of)
 
     def show(*names, more=""):
+        html_export.save(file, [RunDir(runs[name].path) for name in names], None, verdict_of)
         reader.open(file, f"#runs={','.join(runs[name].path.name for name in names)}{more}")
         page.wait_for_selector("#targets table")
         return [row.split("\t")[1:] for row in page.locator("#targets tr").all_inner_texts()]
@@ -223,23 +219,18 @@ def test_the_page_shows_them_only_where_they_were_recorded(runs, tmp_path, reade
     target = max(runs[name].curve()["score"].max() for name in ("hardware", "second seed"))
     for wanted in (0.2, target):
         heads, cells = show("hardware", "second seed", more=f"&target={wanted}&axis=joules")
-        table = opened(runs, "hardware", "second seed").table(wanted).frame.row(0, named=True)
-        assert heads == ["seeds", "rounds", "time", "traffic", "work", "memory", "energy"]
-        units = {"commits": "", "time_s": "s", "bytes": "B"}
-        units |= {"flops": "FLOP", "peak_bytes": "B", "joules": "J"}
-        for cell, (cost, unit) in zip(cells[1:], units.items(), strict=True):
-            numbers = [table[f"{cost}_to_target_{part}"] for part in ("mean", "std")]
-            in_unit_of_mean = "([of, unit]) => of.map(inOneUnit(of.slice(0, 1), unit))"
-            texts = page.evaluate(in_unit_of_mean, [[x for x in numbers if x is not None], unit])
-            assert cell == ("\n± ".join(texts) or "never in 1 of 2")
+        table = opened(runs, "hardware", "second seed").table(wanted)
+        titles = [head.partition(" (")[0] for head in heads]
+        assert titles == ["seeds", "rounds", "time", "traffic", "work", "memory", "energy"]
+        assert [cell.replace("\n", " ") for cell in cells[1:]] == table.cells()[1][4:]
     means = page.evaluate("meanOf([[[1, 2], [0, 2]], [[1, 2, 3], [2, 4, 9]]])[1]")
     assert means == [1, 3, None]  # one seed alone gives no mean
     assert page.input_value("#metrics select") == "joules"
     page.fill("#targets input", "2")
-    assert reader.text("#targets tbody").count("never") == 6
+    page.wait_for_selector("#targets td:text-is('never') >> nth=5")
 
-    _, *rows = show("hardware", "plain", more="&axis=joules")
-    assert [row[-1] == "-" for row in rows].count(True) == 1
+    show("hardware", "plain", more="&axis=joules")
+    assert "energy isn't shown" in reader.text("#targets")
     page.click("#metrics summary >> text=Cost")
     page.wait_for_selector("#metrics canvas")
     assert all(words in reader.text("#metrics") for words in LABELS)

@@ -6,10 +6,8 @@ import torch
 import flame
 from flame.core.metric_direction import is_error
 from flame.launch.results.export_command import export_curves
-from flame.portal.node_records import summarize
-from flame.portal.target_costs import costs_to_targets
-from flame.store.rundir import RunDir
 from flame.tasks.task import TaskWarning
+from tests.portal.asking import compared
 from tests.refusals import assert_refused
 from tests.results.forecasting import Declared, Undeclared, X, Y
 
@@ -84,9 +82,10 @@ def test_the_worst_clients_have_the_highest_errors(runs):
 
 
 def test_the_portal_knows_the_direction(runs):
-    targets = costs_to_targets(RunDir(runs[1].path))
-    assert (targets["sign"], targets["scores"]) == (-1, runs[1].curve()["score"].to_list())
-    assert summarize(runs[1].path, "COMPLETED")["tuned"]["sign"] == -1
+    steps = compared(runs[1].path).saved_targets(99)["steps"][:-1]
+    assert [(step["sign"], step["target"]) for step in steps] == [
+        (-1, score) for score in runs[1].curve()["score"]
+    ]
 
 
 @pytest.mark.slow

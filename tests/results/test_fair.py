@@ -19,10 +19,9 @@ from flame.figures.canvas import Sheet
 from flame.figures.families.bars import Bar, draw_bars
 from flame.figures.figure_set import Choice, make
 from flame.figures.published_curves import Published
-from flame.portal.node_records import summarize
-from flame.portal.run_ranking import choices_of
 from flame.store.files.run_marks import mark
 from tests.figures.reading import drawn, words
+from tests.portal.asking import listed
 
 pytestmark = pytest.mark.slow
 
@@ -73,8 +72,8 @@ def test_a_winner_that_is_run_with_new_seeds_meets_its_rivals_on_those_of_the_sw
         mark(simulate(tmp_path, lr=lr, seed=0, **validated).path, is_of_sweep=True)
     again = [simulate(tmp_path, lr=0.1, seed=seed, **validated).path for seed in (1, 2)]
     assert flame.open_runs(tmp_path).best().paths == again
-    listed = {path: summarize(path, "COMPLETED") for path in sorted(tmp_path.glob("2*"))}
-    assert [choice.get("rank") for choice in choices_of(listed)] == [1, None, 0, 0]
+    arms = listed(*sorted(tmp_path.glob("2*")))["arms"]
+    assert [arm["runs"] for arm in arms if arm["is_best"]] == [[path.name for path in again]]
 
 
 @pytest.mark.warns("the best settings were chosen on the test set")

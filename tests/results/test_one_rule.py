@@ -20,10 +20,9 @@ from flame.launch.progress_ui import Ui
 from flame.launch.resumption.fork import fork_run
 from flame.launch.resumption.reuse_decision import decide
 from flame.launch.resumption.run_request import RunRequest
-from flame.portal.node_records import summarize
-from flame.portal.run_ranking import choices_of
 from flame.store.rundir import RunDir
 from flame.study.planned_runs import PlannedRun, RunBatch
+from tests.portal.asking import listed
 
 pytestmark = pytest.mark.slow
 
@@ -103,13 +102,8 @@ def arms_of_table(folder):
 
 
 def arms_of_portal(folder):
-    """As `armsOf` of the page: the reported runs of each group."""
-    groups = {}
-    listed = {path: summarize(path, "COMPLETED") for path in sorted(folder.runs.iterdir())}
-    for path, choice in zip(listed, choices_of(listed), strict=True):
-        if choice.get("is_reported"):
-            groups.setdefault(listed[path]["group"], []).append(path)
-    return groups.values()
+    arms = listed(*sorted(folder.runs.iterdir()))["arms"]
+    return [[folder.runs / name for name in arm["runs"]] for arm in arms]
 
 
 def arms_by_asking(ask):

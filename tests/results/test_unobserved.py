@@ -12,9 +12,8 @@ import flame
 from flame.analysis.results import Results
 from flame.cli import app
 from flame.launch.results.export_command import export_curves
-from flame.portal.target_costs import costs_to_targets
-from flame.store.rundir import RunDir
 from tests.figures.reading import drawn, words
+from tests.portal.asking import compared
 from tests.refusals import assert_refused
 from tests.results.seeing_less import LIMIT, breaches, made_up, moulds, seen
 from tests.results.unscored import remove_last_scores
@@ -241,7 +240,7 @@ def test_the_portal_has_the_tables_word(tmp_path):
     stop = {"rounds": 5, "target": {"at_least": 0.01, "window": 1}}
     run = flame.run(flame.Condition(baseline="fedavg", stop=stop), runs=tmp_path)
     word = flame.open_runs(run).table(0.99, "time").cells()[1][-1]
-    assert word == costs_to_targets(RunDir(run.path))["missed"] == "stopped"
+    assert word == compared(run.path).targets(0.99)["rows"][0]["cells"][1] == "stopped"
 
 
 @pytest.mark.slow

@@ -18,9 +18,9 @@ from flame.cli import app
 from flame.config.experiments import load
 from flame.config.layers import Patch
 from flame.launch.folder.leftover_processes import trace
-from flame.portal.run_ranking import choices_of
 from flame.store.rundir import RunDir
 from flame.testbed.forecast_report import conditions_of
+from tests.portal.asking import listed
 from tests.refusals import assert_refused
 from tests.waiting import COMMAND_S, wait_until
 
@@ -98,9 +98,9 @@ def test_winner_and_table_are_those_of_a_plain_loop(by):
     ]
     assert len(flame.open_runs("runs")) == 2
     assert {each.method.lr for _, each in conditions_of("main", None, None, None, [])} == {lr}
-    listed = choices_of({path: {} for path in folders()})  # by the portal
-    assert [each.get("is_tuning") for each in listed] == [True] * 3 + [None] * 2
-    assert listed[-1]["winner"]["point"] == f"method.lr={lr}"
+    portal = listed(*folders())
+    assert [each["is_tuning"] for each in portal["runs"]] == [True] * 3 + [False] * 2
+    assert portal["arms"][-1]["winner"] == f"method.lr={lr}"
     assert len(rows("--run-set", "main-tuning")) == 3
 
     # No rate stays at 0.85 for two evaluations.

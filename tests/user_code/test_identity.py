@@ -18,9 +18,8 @@ import flame
 from flame.cli import app
 from flame.errors import ConfigError
 from flame.launch.results.export_command import open_trained
-from flame.portal.node_records import summarize
-from flame.portal.run_ranking import choices_of
 from flame.store.rundir import RunDir
+from tests.portal.asking import listed
 from tests.user_code.conftest import edit, forget_modules
 
 FILES = {
@@ -201,9 +200,10 @@ def test_no_reader_takes_a_run_for_another(stored, tmp_path, change):
         assert is_named(command("table"))
         assert "clinic" not in sys.modules
         command("runs", "prune", "--keep", 1, "--yes")
-        then, now = choices_of({run.absolute(): summarize(run, "COMPLETED") for run in both})
+        portal = listed(*(run.absolute() for run in both))
+        then, now = (any(run.name in arm["runs"] for arm in portal["arms"]) for run in both)
         assert "clinic" not in sys.modules
         assert all(map(Path.exists, both))
-        assert now["is_reported"]
-        assert then.get("is_reported", False) == (change in ("setting", "code"))
-        assert then.get("has_earlier_code", False) == (change == "code")
+        assert now
+        assert then == (change in ("setting", "code"))
+        assert portal["runs"][0]["has_earlier_code"] == (change == "code")

@@ -357,7 +357,8 @@ def portal(
     if names[:1] == ["save"]:
         from flame.cli.screens.table_and_plot import newest_run_set
 
-        paths = opened.find(names[1:], runs) or opened.shown_in(runs, newest_run_set(runs))
+        paths = opened.find(names[1:], runs, with_swept=True)
+        paths = paths or opened.shown_in(runs, newest_run_set(runs), with_swept=True)
         status = opened.save(paths, out, theme, consoles.err())
         if record_log is not None:
             return opened.write_logs(paths, record_log, consoles.err())

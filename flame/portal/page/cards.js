@@ -14,49 +14,34 @@ function card(id, title, inside, update = () => {}, close = () => {}) {
   return { element, update, close };
 }
 
-/** Tiles as [name, value of a run, unit]: the numbers of `flame table`. */
-function finalTiles({ runs }) {
-  const costs = Object.assign({}, ...runs.map((run) => run.targets.costs));
-  const usual = new Map(byColumns(runs).flatMap((run) => Object.entries(run.targets.last).filter(([, each]) => each.is_usual)));
-  return [...usual].map(([name, { title }]) => [title, (run) => run.targets.last[name]?.value, costs[name]?.unit]);
-}
-
-/** The runs that add most columns to a table come first, and so do these columns. */
-const byColumns = (runs) =>
-  runs.toSorted((a, b) => Object.keys(b.listed.columns || {}).length - Object.keys(a.listed.columns || {}).length);
-
-/** The score that leads a table of these entries of the list, as `flame.analysis.run_metrics.main_metric` has it. */
-function mainMetric(entries) {
-  const name = entries.find((entry) => (entry.main_metric ?? "score") !== "score")?.main_metric;
-  return name && entries.every((entry) => name in entry || entry.time == null && entry.score == null) ? name : "score";
-}
+/** The last value of a column of `flame table`, for the runs of one line. */
+const cellOf = (group, column) => group.row.values[column];
 
 const totalOf = (run, node, key) => (run.withholds(key) ? undefined : node.total[key]);
 
-/** Those of a client or a group, and of runs that go on. */
-function runningTiles(view) {
-  const rows = (run) => run.at(view.path), total = (run, key) => totalOf(run, run.nodes[view.path], key);
+/** Tiles as [name, value of a group, unit] for what no table has: a client or a group, and the costs of runs that go on. */
+function nodeTiles(view) {
+  const cycles = (run) => run.at(view.path).cycles, total = (run, key) => totalOf(run, run.nodes[view.path], key);
   const label = (key) => keysOf(view)[key].label;
-  const added = view.path === "root" ? Object.entries(Object.assign({}, ...view.runs.map((run) => run.listed.columns))) : [];
-  return [...added.map(([name, title]) => [title, (run) => run.targets?.last[name]?.value]),
-    ...["score", "eval_loss", "loss"].map((key) => [label(key), (run) => (run.withholds(key) ? null : rows(run).latest(key))]),
+  return [[label("loss"), (run) => cycles(run).findLast((row) => row.m.loss != null)?.m.loss],
     [label("accepts"), (run) => total(run, "accepts")],
-    [view.inRounds ? "rounds" : "cycles", (run) => rows(run).cycles.reduce((sum, row) => sum + (row.merged ?? 1), 0)],
-    ["time", (run) => (run.withholds("vt") ? null : rows(run).cycles.at(-1)?.vt), "s"],
+    [view.inRounds ? "rounds" : "cycles", (run) => cycles(run).reduce((sum, row) => sum + (row.merged ?? 1), 0)],
+    ["time", (run) => (run.withholds("vt") ? null : cycles(run).at(-1)?.vt), "s"],
     ["traffic", (run) => total(run, "bytes_up") + total(run, "bytes_down") + (total(run, "server_bytes") ?? 0), "B"],
     ["work", (run) => total(run, "flops"), "FLOP"],
-    ["memory", (run) => total(run, "peak_bytes"), "B"], ["energy", (run) => total(run, "joules"), "J"]];
+    ["memory", (run) => total(run, "peak_bytes"), "B"], ["energy", (run) => total(run, "joules"), "J"],
+    ["wall time", (run) => cycles(run).at(-1)?.wall, "s"],
+  ].map(([name, value, unit]) => [name, ({ runs }) => (runs.map(value).every(Number.isFinite) ? mean(runs.map(value)) : null), unit]);
 }
 
 function tiles(view) {
-  const isFinal = view.path === "root" && haveEnded(view) && view.runs.every((run) => run.targets?.scores.length);
-  const wall = (run) => (isFinal ? run.meta.wall_s : run.at(view.path).cycles.at(-1)?.wall);
-  const values = [...(isFinal ? finalTiles(view) : runningTiles(view)), ["wall time", wall, "s"]];
-  const columns = values.map(([name, value, unit]) => {
-    const seeds = view.groups.map((group) => group.runs.map(value));
-    const means = seeds.map((each) => (each.every(Number.isFinite) || (!isFinal && each.some(Number.isFinite))
-      ? mean(each.filter(Number.isFinite)) : null));
-    return { name, shown: means.map(inOneUnit(means, unit)) };
+  const { scores, costs } = view.table, isRoot = view.path === "root";
+  const isFinal = isRoot && view.groups.some((group) => cellOf(group, "commits")) && (haveEnded(view) || view.groups.length > 1);
+  const ofTable = Object.entries({ ...(isRoot && scores), ...(isFinal && costs) })
+    .map(([column, { title, unit }]) => [title, (group) => cellOf(group, column), unit]);
+  const columns = [...ofTable, ...(isFinal ? [] : nodeTiles(view))].map(([name, value, unit]) => {
+    const values = view.groups.map(value);
+    return { name, shown: values.map(inOneUnit(values, unit)) };
   }).filter(({ shown }) => shown.some((each) => each !== "-"));
   if (view.groups.length === 1) {
     const tile = ({ name, shown }) => h("div", { class: "tile" }, quiet(name), h("b", {}, shown[0]));
@@ -66,46 +51,35 @@ function tiles(view) {
   return card("results", haveEnded(view) ? "At the end" : "So far", table(["", ...columns.map(({ name }) => name)], rows)).element;
 }
 
-/** The notes of `flame table`, without those that the page has `shown` elsewhere. */
-function tableNotes(runs) {
-  const element = h("div", { class: "table-notes" }), note = (text) => h("p", { class: "note" }, text);
-  const shown = runs.flatMap((run) => run.listed.code_notes || []);
-  source.notes(runs.map((run) => run.id))
-    .then((notes) => notes.filter((text) => !shown.includes(text)), (error) => [`The table's notes can't be shown: ${error.message}`])
-    .then((notes) => { element.append(...notes.map(note)); element.dataset.loaded = ""; });
-  return element;
-}
+const tableNotes = (notes) => h("div", { class: "table-notes" }, notes.map((text) => note(text)));
 
 // ---- metrics
 
-/** A mean over seeds ends with the shortest run, but its legend has the mean of the last scores, as tables do. */
+/** A mean over seeds ends with the shortest run, but the legend of a score has the table's cell. */
 function linesOf({ groups, path }, name, axis, isSparse, isSum) {
-  const latest = (run) => (isEvaluated(name) ? run.at(path).latest(name) : null);
-  return linesWith(groups, [name, axis], (run) => run.at(path).points(name, axis, isSparse, isSum), latest);
+  const column = path === "root" && isEvaluated(name) && name.replace(/^eval[._]/, "");
+  return linesWith(groups, [name, axis], (run) => run.at(path).points(name, axis, isSparse, isSum), column);
 }
 
 /** A group has no line if a table withholds one of the `names`. */
-function linesWith(groups, names, pointsOf, latest) {
+function linesWith(groups, names, pointsOf, column) {
   return groups.map((group) => {
-    if (group.runs.some((run) => names.some((name) => run.withholds(name)))) return { ...group, points: [[], []] };
-    const tables = group.runs.map(pointsOf), lasts = group.runs.map(latest);
-    const last = lasts.every(Number.isFinite) ? mean(lasts) : null;
-    if (tables.length === 1) return { ...group, points: tables[0], last };
+    const line = { ...group, last: cellOf(group, column) }, tables = group.runs.map(pointsOf);
+    if (group.runs.some((run) => names.some((name) => run.withholds(name)))) return { ...line, points: [[], []] };
+    if (tables.length === 1) return { ...line, points: tables[0] };
     const [xs, means, low, high] = meanOf(tables);
-    return { ...group, points: [xs, means], low, high, last };
+    return { ...line, points: [xs, means], low, high };
   });
 }
 
-/** The score that leads the table. Records have only the server's, so another one comes with the runs' `targets`. */
+/** The score that leads the table. Records have only the server's, so another one comes with the table. */
 function scoreCard(view) {
-  const { runs } = view, metric = mainMetric(runs.map((run) => run.listed));
-  const label = byColumns(runs)[0].listed.columns?.[metric] ?? keysOf(view).score.label;
+  const { runs, table: { metric, scores } } = view, label = scores[metric].title;
   const axis = runs.some((run) => run.withholds("vt")) ? "version" : "vt", axes = runs[0].meta.in_rounds ? ROUND_AXES : AXES;
   const chart = new Chart(`${label} over ${axes[axis][0]}`, "", { ...view.look, axes, axis, height: 260 }, "score");
   const element = h("section", { class: "card", id: "score", "aria-label": label }, chart.element);
-  const pointsOf = ({ targets }) => [axis, "value"].map((column) => targets?.[metric]?.curve[column] ?? []);
-  const lines = () => (metric === "score" ? linesOf(view, metric, axis, true)
-    : linesWith(view.groups, [], pointsOf, (run) => run.targets?.last[metric]?.value));
+  const pointsOf = ({ single }) => [axis, "value"].map((column) => single.curve?.[column] ?? []);
+  const lines = () => (metric === "score" ? linesOf(view, metric, axis, true) : linesWith(view.groups, [], pointsOf, metric));
   return { element, update: () => chart.draw(lines()), close: () => chart.close() };
 }
 
@@ -113,7 +87,7 @@ function scoreCard(view) {
 const unfolded = {};
 
 function metricsCard(view) {
-  const charts = new Map(), body = h("div"), note = quiet(), { look, path } = view;
+  const charts = new Map(), body = h("div"), hint = quiet(), { look, path } = view;
 
   /** `training loss (mean)`, `accuracy (server)`; at a client the bare name. */
   function titleOf({ label, reduction }) {
@@ -124,7 +98,7 @@ function metricsCard(view) {
   function update() {
     const groups = {}, merged = Math.max(...view.runs.map((run) => Math.max(1, ...run.at(path).cycles.map((row) => row.merged ?? 1))));
     const unit = view.inRounds ? "round" : "cycle";
-    note.textContent = `${merged > 1 ? `A point stands for up to ${plural(merged, unit)}. ` : ""}Sums are shown per ${unit}.`;
+    hint.textContent = `${merged > 1 ? `A point stands for up to ${plural(merged, unit)}. ` : ""}Sums are shown per ${unit}.`;
     for (const [name, key] of Object.entries(keysOf(view))) {
       const made = linesOf(view, name, look.axis, key.reduction === "own", key.reduction === "sum"), title = titleOf(key);
       const values = made.flatMap((line) => line.points[1]).filter((value) => value != null);
@@ -146,19 +120,19 @@ function metricsCard(view) {
     if (body.shape !== shape) body.replaceChildren(...Object.entries(groups).map(section));
     body.shape = shape;
   }
-  return card("metrics", "Charts", [toolbar(view), body, note], update, () => charts.forEach((chart) => chart.close()));
+  return card("metrics", "Charts", [toolbar(view), body, hint], update, () => charts.forEach((chart) => chart.close()));
 }
 
 function toolbar({ look, runs, groups, go }) {
   const toggle = (name, text) => {
     const onchange = ({ target }) => go({ [name]: target.checked ? 1 : null });
-    return h("label", {}, h("input", { type: "checkbox", checked: Boolean(look[name]), onchange }), text);
+    return h("label", {}, h("input", { type: "checkbox", "aria-label": text, checked: Boolean(look[name]), onchange }), text);
   };
   const option = ([value, [text]]) => h("option", { value, selected: value === look.axis }, text);
   const axes = Object.entries(look.axes).map(option);
-  const smoothing = { type: "range", min: "0", max: "0.95", step: "0.05", value: `${look.smooth}` };
+  const smoothing = { type: "range", "aria-label": "smooth", min: "0", max: "0.95", step: "0.05", value: `${look.smooth}` };
   return h("div", { class: "row" },
-    h("label", {}, "over", h("select", { onchange: ({ target }) => go({ axis: target.value }) }, axes)),
+    h("label", {}, "over", h("select", { "aria-label": "axis", onchange: ({ target }) => go({ axis: target.value }) }, axes)),
     h("label", {}, "smooth", h("input", { ...smoothing, onchange: ({ target }) => go({ smooth: target.value }) })),
     toggle("logx", "log x"), toggle("logy", "log y"), (look.each || runs.length > groups.length) && toggle("each", "each run"));
 }
@@ -300,7 +274,7 @@ function parityCard(view, pair) {
   const stage = ({ name, counts, open, rungs }) =>
     h("details", { class: "stage", open }, h("summary", {}, h("b", {}, name), counts.map(marked)), rungs.map(rungRow));
   const proved = h("ul", { class: "proved" }, pair.proved.map((each) => h("li", {}, marked(each))));
-  const notes = pair.notes.map((note) => h("p", { class: "note" }, note));
+  const notes = pair.notes.map((text) => note(text));
   const story = pair.story && storyOf(view, pair.story);
   return card("parity", "Real against simulated", [proved, notes, story, pair.stages.map(stage)]);
 }

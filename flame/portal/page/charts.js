@@ -31,12 +31,6 @@ function meanOf(tables) {
 
 const mean = (values) => values.reduce((a, b) => a + b) / values.length;
 
-/** The sample standard deviation; null for a single value. */
-function deviationOf(values) {
-  const middle = mean(values), squares = values.reduce((sum, value) => sum + (value - middle) ** 2, 0);
-  return values.length > 1 ? Math.sqrt(squares / (values.length - 1)) : null;
-}
-
 /** An exponential mean, corrected for its start. */
 function smooth([xs, ys], by) {
   let sum = 0, weight = 0;
@@ -157,8 +151,10 @@ class Chart extends Plot {
     const { data, series } = this.plot, shown = series.filter((each) => each.line), [name, unit] = this.axis;
     const at = (column) => column.slice(0, (place ?? column.length) + 1).findLast((value) => value != null);
     const isNamed = shown.length > 1 || this.look.named || shown.some((each) => each.line.low);
-    const value = (each, number) => h("span", {}, marker(each.line), isNamed && `${each.label}: `,
-      h("b", {}, fmt((place == null ? this.lines[number].last : null) ?? at(data[series.indexOf(each)]), this.unit)));
+    // A `last` of null is a table's empty cell, which no earlier point may fill.
+    const told = (each, { last }) => (place == null && last !== undefined ? last : at(data[series.indexOf(each)]));
+    const value = (each, number) => h("span", {}, marker(each.line), (isNamed || each.line.isGoing) && `${each.label}: `,
+      h("b", {}, fmt(told(each, this.lines[number]), this.unit)));
     this.values.replaceChildren(...shown.map(value),
       place == null ? "" : quiet(`at ${name} ${fmt(data[0][place], unit)}`));
   }

@@ -16,6 +16,8 @@ function h(tag, props = {}, ...inside) {
 
 const quiet = (...inside) => h("span", { class: "quiet" }, ...inside);
 
+const note = (...inside) => h("p", { class: "note" }, ...inside);
+
 /** Replace what is inside an element, and give the keyboard's focus to the new control that has the old one's name. */
 function keepingFocus(element, replace) {
   const nameOf = (each) => each.ariaLabel ?? each.getAttribute("href")?.match(/runs=[^&]*/)?.[0] ?? each.textContent;

@@ -38,78 +38,41 @@ const shownName = (name, metas) =>
 const describeSettings = (meta, names) => names.filter((name) => name in (meta.condition || {}))
   .map((name) => `${shownName(name, [meta])}=${settingText(meta.condition[name])}`).join(" ");
 
-/** An entry for each condition: the mean over its reported runs (`flame.portal.run_ranking`). */
-function armsOf(index) {
-  const groups = groupBy(index, (run) => [run.run_set, run.group]);
-  return groups.filter((all) => all.some((run) => run.is_reported)).map((all) => {
-    const runs = all.filter((run) => run.is_reported);
-    const swept = groupBy(all.filter((run) => run.is_of_sweep), (run) => [run.seed]).length;
-    const { verdict } = runs.find((run) => ["DIVERGED", "STARVED"].includes(run.verdict[0])) || runs[0];
-    return { ...runs.at(-1), runs: runs.map((run) => run.run), members: runs, verdict, swept };
-  });
+/** An entry for each row of each experiment's table (`flame.portal.run_list`). */
+function armsOf({ runs, experiments }) {
+  const byName = new Map(runs.map((run) => [run.run, run]));
+  return experiments.flatMap((experiment) => experiment.arms.map((arm) => {
+    const members = arm.runs.map((name) => byName.get(name));
+    const { verdict } = members.find((run) => ["DIVERGED", "STARVED"].includes(run.verdict[0])) || members[0];
+    return { ...members.at(-1), ...arm, verdict, experiment };
+  }));
 }
 
-/** The values of an entry's runs; none unless each has one. */
-function valuesOf(entry, name) {
-  const values = (entry.members || [entry]).map((run) => run[name]);
-  return values.every(Number.isFinite) ? values : null;
+const threePlaces = (value) =>
+  (Math.abs(value) < 1e12 ? rounded(value, { minimumFractionDigits: 3, maximumFractionDigits: 3 }) : value.toExponential(2));
+
+const scoreText = ({ values, deviations }, name) =>
+  [values[name], deviations?.[name]].filter((each) => each != null).map(threePlaces).join(" ± ") || "-";
+
+/** The winners of an experiment among some arms, and its notes. A score is named unless it is the server's. */
+function experimentLines(arms, { runs, columns }) {
+  const { run_set: name, world, metric, notes } = arms[0].experiment, won = arms.filter((arm) => arm.winner);
+  const link = (some, text) => h("a", { href: address({ runs: some.flatMap((arm) => arm.runs).join() }) }, text);
+  const result = (arm) => [` with ${metric === "score" ? "" : `${columns[metric].title} `}${scoreText(arm, metric)}`,
+    quiet(` (${plural(arm.runs.length, "seed")}, ${world})`)];
+  const settings = (arm) =>
+    describeSettings(arm, differingSettings(runs.filter((run) => run.run_set === name && run.baseline === arm.baseline)));
+  return [
+    won.length > 0 && h("div", { class: "winners" }, h("p", { class: "best" }, link(won, `The winners of ${name}`)),
+      won.map((arm) => h("p", { class: "best" }, h("b", {}, arm.baseline), `: ${arm.winner}`, result(arm)))),
+    arms.filter((arm) => arm.is_best && !arm.winner).map((arm) =>
+      h("p", { class: "best" }, "Best of ", h("b", {}, arm.baseline), quiet(` ${name}`), ": ", link([arm], settings(arm)), result(arm))),
+    notes.map((text) => note(h("b", {}, `${name}: `), text))].flat().filter(Boolean);
 }
 
-const meanValue = (entry, name) => valuesOf(entry, name) && mean(valuesOf(entry, name));
-const threePlaces = (value) => rounded(value, { minimumFractionDigits: 3, maximumFractionDigits: 3 });
-
-function scoreText(entry, name) {
-  const values = valuesOf(entry, name);
-  return values ? [mean(values), deviationOf(values)].filter((each) => each != null).map(threePlaces).join(" ± ") : "-";
-}
-
-/** The score that leads the table of an arm beside the others. It is named unless it is the server's. */
-function mainScoreText(arm, arms) {
-  const name = mainMetric(arms);
-  return [arms.find((each) => each.columns?.[name])?.columns[name], scoreText(arm, name)].filter(Boolean).join(" ");
-}
-
-/** The best condition among rivals, as `flame.analysis.tuning.best_settings` has ranked them. */
-function bestLines(arms) {
-  const rivals = groupBy(arms.filter((arm) => !arm.is_tuning && !arm.winner && !arm.has_earlier_code), (arm) => [arm.run_set, arm.baseline, arm.rivalry])
-    .filter((group) => group.length > 1);
-  return rivals.flatMap((group) => {
-    const [best] = group.filter((arm) => arm.rank != null).sort((a, b) => a.rank - b.rank);
-    if (!best) return [];
-    const family = arms.filter((arm) => arm.run_set === best.run_set && arm.baseline === best.baseline);
-    const link = h("a", { href: address({ runs: best.runs.join() }) }, describeSettings(best, differingSettings(family)));
-    return [h("p", { class: "best" }, "Best of ", h("b", {}, best.baseline), quiet(` ${best.run_set}`), ": ", link,
-      ` with ${mainScoreText(best, group)}`, quiet(` (${plural(best.runs.length, "seed")}, ${best.world}, chosen by ${best.tuned.by})`))];
-  });
-}
-
-/** The winners of each experiment that has tuned itself (`flame.portal.run_ranking`), with a link to their runs. */
-function winnerLines(arms) {
-  return groupBy(arms.filter((arm) => arm.winner), (arm) => [arm.run_set, arm.world]).map((won) => h("div", { class: "winners" },
-    h("p", { class: "best" }, h("a", { href: address({ runs: won.flatMap((arm) => arm.runs).join() }) }, `The winners of ${won[0].run_set}`),
-      quiet(` (${won[0].world})`)),
-    won.map((arm) => h("p", { class: "best" }, h("b", {}, arm.baseline), `: ${arm.winner.point} with ${mainScoreText(arm, won)}`,
-      quiet(` (${plural(arm.runs.length, "seed")}, tuned ${arm.winner.how})`))),
-    [...new Set(won.flatMap((arm) => arm.winner.doubts))].map((doubt) => h("p", { class: "note" }, doubt))));
-}
-
-const sweptLines = (arms) => arms.filter((arm) => arm.swept).map((arm) =>
-  h("p", { class: "note" }, h("b", {}, arm.baseline), `: its mean leaves out ${plural(arm.swept, "seed")} that only a sweep has run, or an earlier version`));
-
-const replacedLines = (index) => groupBy(index.filter((run) => run.is_replaced), (run) => [run.run_set]).map((runs) =>
-  h("p", { class: "note" }, h("b", {}, runs[0].run_set), ": the means leave out ",
-    h("a", { href: address({ runs: runs.map((run) => run.run).join() }) }, `${plural(runs.length, "run")} of former winners`)));
-
-/** Names runs that are averaged or ranked together, but had other data, weights or values. */
-const mixedLines = (arms) => [...new Set(arms.flatMap((arm) => arm.mixed || []))]
-  .filter(() => arms.flatMap((arm) => arm.runs).length > 1)
-  .map((note) => h("p", { class: "mixed" }, h("b", {}, "Not one experiment: "), note));
-
-/** Says once for each run-set if runs were made with other code than today's. */
-function codeLines(runs) {
-  return groupBy(runs, (run) => [run.run_set]).flatMap((alike) => [...new Set(alike.flatMap((run) => run.code_notes || []))]
-    .map((note) => h("p", { class: "note other-code" }, h("b", {}, `${alike[0].run_set || "Code"}: `), note)));
-}
+const replacedLines = (runs) => groupBy(runs.filter((run) => run.is_replaced), (run) => [run.run_set]).map((its) =>
+  note(h("b", {}, its[0].run_set), ": the means leave out ",
+    h("a", { href: address({ runs: its.map((run) => run.run).join() }) }, `${plural(its.length, "run")} of former winners`)));
 
 /** A link to a run beside its twin, with the outcome of their comparison if they had one. */
 function twinLink(entry, index) {
@@ -121,11 +84,11 @@ function twinLink(entry, index) {
 
 /** A column has a name, a title, the value by which it sorts and filters, and what it shows.
  * For the filter, it may `round` a number as it is shown, and have an `alias` and a `word` beside its name and value. */
-function columnsOf(index, settings, isByArm) {
+function columnsOf({ runs: index, columns: { time_s, joules, loss, ...scored } }, settings, isByArm) {
   const column = (name, value, show = (entry) => settingText(value(entry))) =>
     ({ name, title: name === "world" ? "mode" : shownName(name, index), value, show });
   const measured = (name, value, unit) => {
-    const text = inOneUnit(unit === "s" ? index.flatMap((run) => [run.time, run.wall_s]) : index.map(value), unit);
+    const text = inOneUnit(unit === "s" ? index.flatMap((run) => [run.values.time_s, run.wall_s]) : index.map(value), unit);
     return { ...column(name, value, (entry) => text(value(entry))), round: (each) => Number(each.toPrecision(3)) };
   };
   const title = (entry) => [h("a", { href: address({ runs: entry.runs.join() }) }, entry.baseline || entry.run),
@@ -134,16 +97,16 @@ function columnsOf(index, settings, isByArm) {
     ? new Date(entry.started * 1000).toLocaleString([], { dateStyle: "medium", timeStyle: "short" }) : "-");
   const which = [...settings.map((name) => column(name, (entry) => entry.condition?.[name])),
     isByArm ? column("seeds", (entry) => entry.runs.length) : column("seed", (entry) => entry.seed)];
-  const added = Object.keys(Object.assign({}, ...index.map((run) => run.columns)));
-  const scores = [...added, "score"].map((name) => ({
-    ...column(name, (entry) => meanValue(entry, name), (entry) => scoreText(entry, name)),
+  const soFar = (entry, name) => isGoing(entry.verdict) && entry.values[name] != null && quiet(" so far");
+  const scores = Object.keys(scored).map((name) => ({
+    ...column(name, (entry) => entry.values[name], (entry) => [h("span", {}, scoreText(entry, name)), soFar(entry, name)]),
     round: (each) => Number(threePlaces(each)), alias: (entry) => name === "score" && entry.score_name,
   }));
   const shared = [
     column("baseline", (entry) => entry.baseline, title),
     ...(narrow.matches ? [...scores, ...which] : [...which, ...scores]),
-    ...Object.entries({ time: "s", energy: "J" }).filter(([name]) => index.some((run) => run[name] != null))
-      .map(([name, unit]) => measured(name, (entry) => meanValue(entry, name), unit)),
+    ...Object.entries({ time_s, joules }).filter(([name]) => index.some((run) => run.values[name] != null))
+      .map(([name, { title, unit }]) => measured(title, (entry) => entry.values[name], unit)),
     { ...column("ended", (entry) => endingWord(entry.verdict), (entry) => ending(entry.verdict)), word: (entry) => entry.verdict?.[0] },
     column("world", (entry) => entry.world),
   ];
@@ -211,9 +174,12 @@ function sortedBy(entries, column, isRising) {
   return [...entries].sort((a, b) => (column && byColumn(a, b)) || newestFirst(a, b));
 }
 
+/** The ticked runs. They stay when the list is drawn again, as in another theme. */
+let chosen = new Set();
+
 function listCard(index) {
-  const chosen = new Set(), body = h("div"), best = h("div");
-  let settings = differingSettings(index);
+  const body = h("div"), best = h("div");
+  let settings = differingSettings(index.runs);
   const keep = (changes) => { history.replaceState(null, "", address(changes)); update(); };
   const compare = h("button", { class: "main", onclick: () => go({ runs: [...chosen] }) }, "Compare"), count = quiet();
   const clear = h("button", { onclick: () => { chosen.clear(); update(); } }, "Clear");
@@ -231,12 +197,14 @@ function listCard(index) {
   const update = () => keepingFocus(body, () => keepingFocus(best, fill));
 
   function fill() {
+    chosen = chosen.intersection(new Set(index.runs.map((run) => run.run)));
     recount();
-    const { find = "", sort, rising, arms } = state(), terms = termsOf(find);
+    const { find = "", sort, rising, arms: wantsArms } = state(), terms = termsOf(find);
+    const hasSeed = terms.some(({ name }) => name === "seed"), arms = wantsArms && !hasSeed; // a mean has no seed
     const found = (entries, columns) => entries.filter((entry) => terms.every((term) => fits(entry, term, columns)));
     const columns = columnsOf(index, settings, arms), [first, ...others] = columns;
-    const every = arms ? armsOf(index) : index.map((run) => ({ ...run, runs: [run.run] })), entries = found(every, columns);
-    const notes = !index.length ? [`There are no runs in ${source.folder}. This makes the first two: flame run toy --mode both`]
+    const every = arms ? armsOf(index) : index.runs.map((run) => ({ ...run, runs: [run.run] })), entries = found(every, columns);
+    const notes = !index.runs.length ? [`There are no runs in ${index.folder}. This makes the first two: flame run toy --mode both`]
       : every.length ? filterNotes(terms, every, columns, !entries.length) : [];
     const head = ({ name, title }) => h("button", {
       "aria-pressed": `${sort === name}`, class: rising && "rising",
@@ -244,11 +212,11 @@ function listCard(index) {
     }, title);
     const rows = sortedBy(entries, columns.find(({ name }) => name === sort), rising).slice(0, MOST_LISTED)
       .map((entry) => row([box(entry), first.show(entry)], others.map((column) => column.show(entry))));
-    const rivals = found(armsOf(index), columnsOf(index, settings, true));
-    best.replaceChildren(...mixedLines(rivals), ...codeLines(rivals.flatMap((arm) => arm.members)),
-      ...winnerLines(rivals), ...bestLines(rivals), ...sweptLines(rivals), ...replacedLines(index));
+    const rivals = groupBy(hasSeed ? [] : found(armsOf(index), columnsOf(index, settings, true)), (arm) => [arm.run_set, arm.world]);
+    best.replaceChildren(...index.notes.map((text) => note(text)), ...rivals.flatMap((each) => experimentLines(each, index)),
+      ...replacedLines(index.runs));
     const before = body.querySelector(".scroll"), scrolled = [before?.scrollLeft, before?.scrollTop];
-    body.replaceChildren(...notes.map((note) => h("p", { class: "note" }, note)), table(columns.map(head), rows),
+    body.replaceChildren(...notes.map((text) => note(text)), table(columns.map(head), rows),
       rows.length < entries.length ? quiet(`These are ${rows.length} of ${entries.length}. Sort or filter them.`) : "");
     body.querySelector(".scroll").scrollTo(...scrolled);
   }
@@ -261,6 +229,6 @@ function listCard(index) {
   const chooseVisible = () => { clear.click(); body.querySelectorAll("input").forEach((each) => each.click()); };
   const all = h("button", { onclick: chooseVisible }, "Select all");
   update();
-  const follow = (runs) => { [index, settings] = [runs, differingSettings(runs)]; update(); };
+  const follow = (now) => { [index, settings] = [now, differingSettings(now.runs)]; update(); };
   return card("index", "All runs", [best, h("div", { class: "row" }, search, average, all, compare, count, clear), body], follow);
 }
