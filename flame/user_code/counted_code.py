@@ -144,7 +144,7 @@ def _statements(source: bytes, package: str, is_annotated: bool) -> tuple[Statem
         names, imports = _named_in(getattr(node, "orelse", []) if is_of_main else [node], package)
         match node:
             case ast.Assign([ast.Name()], ast.Attribute() | ast.Name() as value):
-                names = {f"{it}.{ALIAS}" if it == _dotted(value) else it for it in names}
+                names = {f"{_dotted(value)}.{ALIAS}"} | names - {_dotted(value), _name_of(node)}
         is_plain = _has_no_effect(node) and not getattr(node, "decorator_list", None)
         name = _name_of(node)
         defines = name if is_plain and not name.startswith("__") else ""

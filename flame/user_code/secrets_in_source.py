@@ -74,12 +74,12 @@ def is_typed(text: str) -> bool:
     return any(text in source for source in _SOURCES.values())
 
 
-def is_written_out(text: str) -> bool:
-    """Whether the sources or the command line have all its words. `run-3` may have a seed too."""
+def is_written_out(text: str, *, may_have_seed: bool = False) -> bool:
+    """Whether the sources or the command line have all its words and numbers, but for a seed."""
     parts = {*_PART.findall(text)}
     new = parts.difference(*map(_parts_of, (*_SOURCES.values(), *sys.argv[1:])))
     is_seed = len(new) == 1 and re.fullmatch(r"0|[1-9]\d*", *new) and not "".join(parts).isdigit()
-    return not new or bool(is_seed)
+    return not new or (may_have_seed and bool(is_seed))
 
 
 @lru_cache(maxsize=4096)

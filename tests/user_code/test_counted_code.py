@@ -4,6 +4,7 @@ import logging
 import re
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -92,6 +93,17 @@ def test_a_trackers_settings_count_by_their_names(monkeypatch, read, keys):
     monkeypatch.setitem(sys.modules, "wandb", StandIn)
     found = counted("utils.f()", f"import wandb\nfrom wandb import config as c\ndef f(): {read}")
     assert [*dict(named_settings(found.imported))] == [f"wandb.config.{key}" for key in keys]
+
+
+def test_another_name_for_a_trackers_settings_reads_none(monkeypatch):
+    class Config(dict):
+        __module__ = "wandb.sdk"
+
+    config = Config(mu=1, out="a")
+    monkeypatch.setitem(sys.modules, "wandb", SimpleNamespace(Config=Config, config=config))
+    monkeypatch.setitem(sys.modules, "utils", SimpleNamespace(c=config))
+    found = counted("utils.c.mu", "import wandb\nc = wandb.config")
+    assert dict(named_settings(found.imported)) == {"wandb.config.mu": 1}
 
 
 METHOD = """
