@@ -12,9 +12,8 @@ is another release of flame (`flame_code`). Frozen weights that differ between s
 note.
 """
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from itertools import permutations
+from collections.abc import Hashable, Iterable, Sequence
+from dataclasses import dataclass, field
 
 import orjson
 
@@ -23,7 +22,7 @@ from flame.config.condition import Condition
 from flame.policies.plugins import outside
 from flame.store.arms import is_finished
 from flame.store.files.kept_versions import kept_origin
-from flame.store.provenance import Origin, host_differences, is_of_large_data, origin_of, record_of
+from flame.store.provenance import Origin, host_differences, origin_of, record_of
 from flame.store.rundir import RunDir
 from flame.store.variable_differences import other_values, uncompared_values
 from flame.user_code.inputs.changed_inputs import digests_by_name
@@ -77,8 +76,8 @@ def compare(
         splits and first weights.
     seeds: the runs' seeds, if a variable such as `args.seed` may differ along with them.
     """
-    is_unchecked = _is_unchecked(one, other) or _is_unchecked(other, one)
-    one, other = _hashed_like(one, other), _hashed_like(other, one)
+    is_unchecked = one.is_unchecked_beside(other) or other.is_unchecked_beside(one)
+    one, other = one.hashed_like(other), other.hashed_like(one)
     found = Differences(remarks=[*host_differences(one.hosts, other.hosts)])
     found.uncompared += uncompared_values(one, other)
     found.uncompared += [name for name in other.sites if not one.sites.get(name)]
@@ -114,33 +113,9 @@ def compare(
     return found
 
 
-def _is_unchecked(one: Origin, other: Origin) -> bool:
-    return one.lacks_former_digests and other.former is None and other.data is not None
-
-
-def _hashed_like(one: Origin, other: Origin) -> Origin:
-    """Return an origin with the former digests of its data, if the other has only such."""
-    if other.former is not None or other.data is None:
-        return one
-    data, contents = (_former(each, one.former) for each in (one.data, one.contents))
-    return replace(one, data=data, contents=contents)
-
-
-def _former(digest: str | None, known: Mapping[str, str] | None) -> str | None:
-    return (known or {}).get(digest) if digest and is_of_large_data(digest) else digest
-
-
 def in_one_form(runs: Sequence[RunDir], digests: Iterable[str]) -> list[str]:
-    """Return values of `RunMeta.data` of some runs so that equal data have equal ones.
-
-    Data that can't be compared are left out of them.
-    """
-    origins = [*map(origin_of, runs)]
-    known = {now: then for each in origins for now, then in (each.former or {}).items()}
-    parts = [each.partition("+") for each in digests]
-    if any(_is_unchecked(*both) for both in permutations(origins, 2)) and not known:
-        return [f"+{frozen}" for _, _, frozen in parts]
-    return [known.get(data, data) + plus + frozen for data, plus, frozen in parts]
+    """Convert the data digests of runs of several releases, so that equal data have equal ones."""
+    return Origin.in_one_form([*map(origin_of, runs)], digests)
 
 
 def compare_runs(one: RunDir, other: RunDir, seeds: Sequence[int] = ()) -> Differences:

@@ -14,13 +14,13 @@ from pydantic import TypeAdapter
 from flame.config.baselines import shipped_baselines
 from flame.config.condition import Condition
 from flame.errors import TelemetryError
+from flame.migrations.large_data import DataDigests
 from flame.migrations.old_names import as_hashed
 from flame.store.curve_file import CurveFile
 from flame.store.flame_code import CodeEdits, FlameCode, code_edits
 from flame.store.rundir import RunDir
 from flame.system.durable_files import write_durably
 from flame.telemetry.checksums import intact
-from flame.tensors.result_digests import RESULT_MARK
 from flame.user_code.code_copy import Code
 from flame.user_code.inputs.record import CALLED, Record, read_record
 from flame.user_code.inputs.record import NAME as INPUTS
@@ -38,11 +38,9 @@ Host = Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class Origin:
+class Origin(DataDigests):
     """Digests and hosts. None stands for what wasn't recorded.
 
-    data: of the data and their split among the clients, which depends on the seed.
-    contents: of the data before they are split.
     frozen, init: of the frozen weights, and the first values of the others.
     hosts: one for each time that the run went on elsewhere, and each kind of host of its Ray
         cluster. The launcher's is the last.
@@ -64,8 +62,6 @@ class Origin:
         unless the run has met a run of these, and None for such a run itself.
     """
 
-    data: str | None = None
-    contents: str | None = None
     frozen: str | None = None
     init: str | None = None
     hosts: Sequence[Host] = ()
@@ -84,21 +80,11 @@ class Origin:
     counted: Mapping[str, str] = field(default_factory=dict)
     packages: Mapping[str, str] = field(default_factory=dict)
 
-    @property
-    def lacks_former_digests(self) -> bool:
-        """Whether its data can't be compared with those of a run of 0.14 or before."""
-        return not self.former and any(map(is_of_large_data, (self.data, self.contents)))
-
     def write(self, run: Path) -> None:
         write_durably(run / NAME, orjson.dumps(self, option=orjson.OPT_INDENT_2))
 
 
 _ORIGIN = TypeAdapter(Origin)
-
-
-def is_of_large_data(digest: str | None) -> bool:
-    """Whether releases up to 0.14 gave the same data another digest."""
-    return (digest or "").startswith(RESULT_MARK)
 
 
 def origin_of_code(code: Code, *, is_whole: bool = False) -> Origin:
@@ -152,7 +138,7 @@ def _stored_origin(run: RunDir) -> Origin:
     if run.is_of_first_release:  # its digest of the data can't be computed any more
         return Origin(init=first["init"], hosts=[host])
     data, _, frozen = (first["data"] or "").partition("+")
-    return Origin(data or None, None, frozen, first["init"], [host])
+    return Origin(data or None, frozen=frozen, init=first["init"], hosts=[host])
 
 
 def record_of(run: RunDir) -> Record | None:

@@ -23,6 +23,7 @@ from weakref import WeakKeyDictionary
 
 from flame.errors import ConfigError, Misfit
 from flame.folders import SHIPPED_FILES
+from flame.migrations.modules import former_names
 from flame.migrations.plug_ins import first_digest_of, shipped_place
 from flame.system.call_cache import memoized
 from flame.system.processes import forking_by_default
@@ -392,6 +393,7 @@ def running(code: Code, earlier: Copies | None = None) -> Iterator[None]:
         return
     with ExitStack() as stack:
         OWN_FILES.update(str(module.path) for module in code.modules.values())
+        stack.enter_context(former_names())
         stack.enter_context(forking_by_default())
         stack.enter_context(importing_from(code.modules))
         stack.enter_context(watching_imports(code.sources))

@@ -28,6 +28,7 @@ import cloudpickle
 from blake3 import blake3
 
 from flame.errors import Misfit
+from flame.migrations.modules import former_names
 from flame.system.annotations import annotations_of, value_of_alias
 from flame.system.paths import is_library
 from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart
@@ -119,6 +120,7 @@ class PickledClasses:
             tuple(data.files),
         )
 
+    @former_names()
     def load(self) -> tuple[list[type], list[Any]]:
         """Return new copies of the classes, and of all classes and functions that they use."""
         note_texts(self.texts)

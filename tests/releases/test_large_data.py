@@ -9,10 +9,11 @@ import torch
 from torch import nn
 
 import flame
+from flame.migrations.large_data import is_of_large_data
 from flame.runtime.replay import replay
 from flame.runtime.replay.purity_check import Purity
 from flame.store.identity import UNCHECKED, compare_runs, in_one_form
-from flame.store.provenance import Origin, is_of_large_data, origin_of
+from flame.store.provenance import Origin, origin_of
 from flame.store.rundir import RunDir
 from flame.tasks.pytorch.data import digests as whole_digests
 

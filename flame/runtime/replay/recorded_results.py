@@ -27,7 +27,6 @@ from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.stacked_clients import Stacked, why_alone
 from flame.runtime.replay_device import device_of
-from flame.runtime.storage.former_digests import with_former_digests
 from flame.runtime.storage.run_files import describe_host
 from flame.runtime.storage.tensor_store import Blobs, LeftOut
 from flame.store.files.counted_work import read_work
@@ -181,9 +180,8 @@ class RecordedResults:
             raise NotReproduced(str(error).partition("\n")[0]) from None
         facts = learner.facts
         here = Origin(data=facts.data, frozen=facts.model, init=digest_of(facts.init), former={})
-        if (before := origin_of(self.run)).former is None:
-            here = with_former_digests(here, learner.task)
-        if inputs := compare(before, here).inputs:
+        before = origin_of(self.run)
+        if inputs := compare(before, here.comparable_to(before, learner.task)).inputs:
             raise NotReproduced(f"it had {' and '.join(inputs)}")
         return learner
 
