@@ -78,7 +78,9 @@ def is_written_out(text: str, *, may_have_seed: bool = False) -> bool:
     """Whether the sources or the command line have all its words and numbers, but for a seed."""
     parts = {*_PART.findall(text)}
     new = parts.difference(*map(_parts_of, (*_SOURCES.values(), *sys.argv[1:])))
-    is_seed = len(new) == 1 and re.fullmatch(r"0|[1-9]\d*", *new) and not "".join(parts).isdigit()
+    is_seed = (
+        len(new) == 1 and re.fullmatch(r"0|[1-9]\d*", min(new)) and not "".join(parts).isdigit()
+    )
     return not new or (may_have_seed and bool(is_seed))
 
 

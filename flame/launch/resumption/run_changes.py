@@ -65,11 +65,11 @@ def change_since(
         code = [] if is_copy else [*_other_code(its_run, before, now, request.code)]
         unknown = _no_longer_ignored(before, now) if first.sources else []
         new = {digest: why for digest, why in doubts.items() if digest not in had.doubts}
-        of_script = code and other_values(before, now, of_script=True)
+        of_script = other_values(before, now, of_script=True) if code else None
         values = [*filter(None, [of_script, other_values(before, now)]), *read.findings]
         found = [*_edits(run, request.code, now, bool(of_script))] if code else []
         packages = other_packages(before, now)
-        found += filter(None, [packages, unknown and f"no record of {named(unknown)}"])
+        found += filter(None, [packages, f"no record of {named(unknown)}" if unknown else ""])
         reasons = [f"had {' and '.join(found + values)}"] if found or values else []
         why = " and ".join([*reasons, *new.values()]) + (f"; {IF_HARMLESS}" if values else "")
         changed = changed_values(before, now)
