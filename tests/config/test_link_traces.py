@@ -182,6 +182,15 @@ def test_a_time_with_another_title_needs_its_column_named(tmp_path):
     assert trace_of(text, tmp_path, time=1).period == 240 * SECOND
 
 
+def test_a_doubt_on_the_unit_of_rates_offers_no_unit_of_time(tmp_path):
+    text = '"Interval start","Bits/s"\n0,1000000\n2,3000000\n'  # as Wireshark saves it
+    with pytest.raises(ConfigError, match=r"up_format\.rate_unit") as refused:
+        trace_of(text, tmp_path)
+    assert "time_unit" not in refused.value.hint
+    trace = trace_of(text, tmp_path, time=1, rate_unit="bit/s")
+    assert (trace.mean_mbit, trace.period) == (2, 4 * SECOND)
+
+
 def test_an_unclear_decimal_sign_shows_both_values(tmp_path):
     choices = '{decimal: "."}` for 4.213,', '{decimal: ","}` for 4213'
     assert_refused(lambda: trace_of("time;mbps\n0;4.213\n", tmp_path), *choices)

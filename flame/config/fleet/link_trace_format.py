@@ -105,10 +105,11 @@ def columns_of(
     if given.rate is None and has_no_bandwidth(table, rate):
         raise ConfigError(f"its column `{of_rate}` doesn't look like a bandwidth", choose)
     prose = table.prose if is_named else f"{table.prose} {of_time} {of_rate}"
-    hint = f"give the units, as in `{setting}: {{time_unit: ms, rate_unit: kbit/s}}`"
+    hint = f"give the unit of its times as `{setting}.time_unit`, such as s, ms or us"
     seconds = _given_unit(SECONDS, given.time_unit, hint) or _unit(
         SECONDS, of_time if is_named else "", f"{of_time} {NO_UNIT.sub(' ', prose)}", hint
     )
+    hint = f"give the unit of its rates as `{setting}.rate_unit`, such as {', '.join(USUAL_UNITS)}"
     mbit = _given_unit(MBIT, given.rate_unit, hint) or _unit(
         {**MBIT, AMOUNT: 0.0}, of_rate if is_named else "", f"{of_rate} {prose}", hint
     )
