@@ -3,6 +3,7 @@
 import pytest
 
 from flame.store.rundir import RunDir
+from tests.config.test_baseline_tuning import Own, OwnPersonal
 from tests.methods.personal_loops import LOCAL, Sites, simulate
 from tests.releases.rewritten import of_release
 
@@ -22,6 +23,9 @@ UNSEEN = {"eval": {"unseen": 1}, "fine_tune": {"who": "unseen"}}
         ("per_fedavg", {"fine_tune": {"steps": 1, "epochs": 5}}, {"baseline_tuning"}),
         ("fedbabu", UNSEEN, {"baseline_tuning"}),
         ("fedbabu", {}, set()),
+        ("fedbabu", {"method": "fedprox", "fine_tune": {"epochs": 5}}, {"baseline_tuning"}),
+        ("fedavg_ft", {"method": Own()}, set()),
+        ("fedavg_ft", {"method": OwnPersonal(), "fine_tune": {"epochs": 1}}, {"baseline_tuning"}),
         ("spry_authors", {"method": {"max_grad_norm": 1.0}}, {"spry_clipping"}),
         ("spry_authors", {}, set()),
         pytest.param(
