@@ -99,6 +99,20 @@ def test_only_the_first_layer_that_gets_the_pictures_counts(divisor):
     assert bool(refused(made)) == (divisor == 255)
 
 
+@pytest.mark.parametrize("scale", [1, 255])
+def test_a_pixel_mean_among_the_parameters_is_no_layer(scale):
+    class Net(nn.Linear):
+        def __init__(self):
+            super().__init__(4, 2)
+            self.mean = nn.Parameter(torch.tensor(0.5 * scale), requires_grad=False)
+            self.std = nn.Parameter(torch.tensor(0.25 * scale), requires_grad=False)
+
+        def forward(self, x):
+            return super().forward(((x - self.mean) / self.std).flatten(1))
+
+    assert bool(refused(learner(task(PICTURES, model=Net)))) == (scale == 255)
+
+
 @pytest.mark.parametrize("divisor", [1, 255])
 def test_pictures_of_many_sizes_are_judged_one_by_one(divisor):
     rows = Lazy(8, lambda row: (PICTURES[row : 2 * row + 1].view(1, -1, 2), Y[row]))

@@ -24,6 +24,7 @@ from flame.tasks.pytorch.nested_tensors import map_tensors, paired_tensors, tens
 
 LEAST_CONTRAST = 1 / 30
 """Pictures that are divided twice differ by 1/255, or a few times that if they are standardised."""
+NO_LAYERS = Tensor.to, Tensor.type_as, Tensor.sub, Tensor.div  # a pixel mean may be a parameter
 KEEP = "`scale_bytes = True` keeps the division"
 
 
@@ -106,7 +107,7 @@ class _LayerInputs(TorchFunctionMode):
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         given = [*tensors([args, kwargs])]
         others = [each for each in given if id(each) not in self._weights]
-        if len(others) < len(given) and func not in (Tensor.to, Tensor.type_as):
+        if len(others) < len(given) and func not in NO_LAYERS:
             self.inputs += (each.clone() for each in others)
         result = func(*args, **(kwargs or {}))
         if given and not others:  # such as `weight.T`
