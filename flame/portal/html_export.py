@@ -118,13 +118,11 @@ def pack(
     if parting is not None:
         before = (row for row in history.rows(ROOT) if row["cycle"] <= parting - SHOWN_BEFORE)
         first = max((row["vt"] for row in before), default=0.0)
-    lanes = history.lanes(ROOT, first, len(clients))
-    del lanes["bars"]  # the page draws `jobs`
     packed: Record = {
         "meta": history.meta(state),
         "nodes": {path: history.node(path) for path in inner},
         "events": _events(history.since(ROOT)),
-        "lanes": lanes,
+        "lanes": history.lanes(ROOT, first, len(clients)),
         "rows": {ROOT: _node(history, ROOT, MOST_POINTS)},
     }
     room, points = most_bytes - len(orjson.dumps(packed)), MOST_POINTS

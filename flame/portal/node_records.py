@@ -30,7 +30,7 @@ from flame.fleet.availability import unfolding_traces
 from flame.fleet.client_costs import ClientCosts
 from flame.portal.derived_records import ROOT, VERSION, Derivation, Record
 from flame.portal.downsampling import SERIES, series_of, thinned
-from flame.portal.job_timeline import bars_of, drawn_job, duration_ns
+from flame.portal.job_timeline import drawn_job, duration_ns
 from flame.portal.telemetry_tail import RewoundError, Tail
 from flame.store.arms import arm_of, world_settings
 from flame.store.files.counted_work import read_work
@@ -314,7 +314,7 @@ class History:
         """Return the jobs of `most` clients below a path, from stamp `begin` on.
 
         Without `begin`, these are the newest. If there are more clients, those that have worked are
-        ordered by their longest jobs. `flame.portal.job_timeline` explains `jobs` and `bars`.
+        ordered by their longest jobs. `flame.portal.job_timeline` explains `jobs`.
 
         skipped: how many of the slowest to leave out.
         only: the clients to choose from, as another run has them; empty for all.
@@ -336,17 +336,14 @@ class History:
             part = found[-MOST_BARS:]
         else:
             part = [job for job in found if (job.freed or now) / 1e9 >= begin][:MOST_BARS]
-        bars: dict[str, list[list[Any]]] = {node: [] for node in below}
         drawn: dict[str, list[list[Any]]] = {node: [] for node in below}
         slots: dict[int | None, Slot] = {slot.id: slot for slot in self.derivation.slots.all}
         for job in part:
             slot = slots.get(job.id)
-            bars[job.client] += bars_of(job, slot, now) if slot else ()
             drawn[job.client].append(
                 drawn_job(job, slot, now, in_rounds=self.derivation.is_in_rounds)
             )
         return {
-            "bars": bars,
             "jobs": drawn,
             "clients": len(self._clients(path)),
             "ranked": ranked,
