@@ -239,6 +239,6 @@ def test_the_page_shows_them_only_where_they_were_recorded(runs, tmp_path, reade
     traffic = page.evaluate("(of) => fmt(of, 'B')", runs["hardware"].curve()["traffic"][-1])
     assert f"traffic\n{traffic}" in reader.text(".tiles")
     assert page.evaluate("document.querySelector('.first').getBoundingClientRect().bottom") < 800
-    assert show("plain")[0] == ["seeds", "rounds", "time", "traffic"]
+    assert show("plain")[0] == ["seeds", "rounds", "time (s)", "traffic (kB)"]
     assert not any(name in reader.text("#metrics select") for name in ("work", "energy"))
     assert not any(words in page.text_content("#metrics") for words in LABELS)
