@@ -58,6 +58,15 @@ def test_a_division_in_doubt_is_refused_until_it_is_declared(x, change, cause):
     assert_loss(made, *x)
 
 
+def test_a_mask_beside_pictures_of_bytes_is_the_only_cause_and_may_become_floats():
+    said = refused(learner(with_inputs(PICTURES, MASK, model=after(torch.mul))))
+    assert "give that input as floats" in said
+    assert "divided them again" not in said
+    made = learner(with_inputs(PICTURES, MASK.float(), model=after(torch.mul)))
+    assert not refused(made)
+    assert_loss(made, PICTURES / 255, MASK)
+
+
 def test_the_declaration_is_true_or_false():
     with pytest.raises(ConfigError, match="True or False"):
         learner(task(scale_bytes=255))

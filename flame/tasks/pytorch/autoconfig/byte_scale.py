@@ -37,7 +37,8 @@ def doubts_on_division(
         return any(holds(samples, [*tensors(samples.x)][place]) for samples in batches())
 
     contrast: Callable[..., float] = partial(_contrast, model)
-    for place in (at for at, each in enumerate(tensors(next(batches()).x)) if are_bytes(each)):
+    places = [at for at, each in enumerate(tensors(next(batches()).x)) if are_bytes(each)]
+    for place in places:
         is_mask = not for_any(place, lambda _, x: (x > 1).any())
         if is_mask and for_any(place, lambda _, x: x.any()):
             yield Refusal(
@@ -46,7 +47,8 @@ def doubts_on_division(
                 "give that input as floats, or add `scale_bytes = False` to the task, which divides"
                 f" no input; {KEEP}",
             )
-            continue
+            return  # pictures that are multiplied by a divided mask would seem faint too
+    for place in places:
         is_faint = not for_any(place, lambda *batch: contrast(*batch, 255) >= LEAST_CONTRAST)
         if is_faint and for_any(place, lambda *batch: contrast(*batch, 1)):  # else it is unused
             yield Refusal(
