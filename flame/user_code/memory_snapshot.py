@@ -6,6 +6,7 @@ import would repeat what the first has done, such as wrapping a function of torc
 """
 
 import logging
+import os
 import random
 import sys
 from argparse import Namespace
@@ -38,7 +39,9 @@ class MemorySnapshot:
         self._modules = {*code.modules, *SCRIPTS, *(each.__module__ for each in copies.values())}
         self._not_imported = code.modules.keys() - sys.modules.keys()
         self._handlers = {logger: [*logger.handlers] for logger in self._loggers()}
-        self._undo: list[Callable[[], object]] = []
+        self._undo: list[Callable[[], object]] = [partial(os.chdir, os.getcwd())]
+        if torch := sys.modules.get("torch"):
+            self._undo.append(partial(torch.set_grad_enabled, torch.is_grad_enabled()))
         self._room = MOST_BYTES
         spaces = [vars(sys.modules[name]) for name in code.modules if sys.modules.get(name)]
         waiting, seen = deque([*policies, *copies.values(), *spaces]), dict[int, Any]()

@@ -54,7 +54,7 @@ class WriteGuard:
         if use.how == "removed" and not exists:
             return
         is_new = not exists or (use.how != "removed" and os.path.isdir(path))
-        if self._allowed == "all" or (self._allowed == "new" and is_new):
+        if self._allowed == "all" or (self._allowed == "new" and is_new and not self.stopped_at):
             self.written |= {} if exists and is_new else {path: use.name}
         elif (os.getpid(), threading.get_ident()) == self._caller:
             self.stopped_at = self.stopped_at or use.name

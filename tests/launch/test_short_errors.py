@@ -56,7 +56,7 @@ class Fails(flame.Algorithm):
         elif self.how == "assigns":
             self.since = 1
         else:
-            print("STOPPED", flush=True)  # a file would be restored after a trial
+            print("STOPPED", flush=True)  # writing a file would end the trial
             raise BdbQuit
 
 

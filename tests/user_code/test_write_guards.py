@@ -290,6 +290,22 @@ def log(text):
     assert (Path("imports").read_text(), Path("log").read_text().split()) == ("x", [*"0123"])
 
 
+AROUND = """
+    def combine(self, server, replies):
+        super().combine(server, replies)
+        os.chdir("out"), torch.set_grad_enabled(False)
+        write("log", str(server.version), "a")
+        os.chdir(".."), torch.set_grad_enabled(True)
+"""
+
+
+@pytest.mark.slow
+def test_the_run_begins_in_its_folder_and_with_gradients():
+    Path("out").mkdir()
+    assert run(own(AROUND)).verdict == "COMPLETED"
+    assert Path("out/log").read_text() == "0123"
+
+
 # ---- the task's `model` and `metrics`
 
 TASKS = {"FirstWeights": "first.pt", "Predictions": "outputs.npy"}
@@ -334,7 +350,7 @@ def test_a_dry_run_says_what_it_has_not_checked(flame, sections, task, more):
     Path(TASKS[task]).write_text("earlier")
     done = flame("run", "main", "--dry-run", *more)
     assert (done.exit_code, Path(TASKS[task]).read_text()) == (0, "earlier"), done.output
-    assert f"weren't checked, since the task would change `{TASKS[task]}`" in words_of(done)
+    assert f"weren't checked, since the task would write `{TASKS[task]}`" in words_of(done)
     assert flame("run", "main", "--yes").exit_code == 0
     assert Path(TASKS[task]).read_bytes() != b"earlier"
 
@@ -346,6 +362,30 @@ def test_data_are_prepared_also_if_the_model_asks_for_them(flame):
     Path("raw").write_text("raw")
     done = flame("run", "main", "--dry-run")
     assert (Path("raw").read_text(), "weren't checked" in words_of(done)) == ("scaled", False)
+
+
+PREPARES = """
+import os, task
+
+class Prepares(task.Mine):
+    def model(self):
+        if not os.path.exists("ready"):
+            {}
+        return super().model()
+"""
+PREPARATIONS = {
+    "folder first": "os.mkdir('ready'), os.rename('raw', 'ready/raw')",
+    "marker last": "try: os.remove('raw')\n            except: pass\n            os.mkdir('ready')",
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lines", PREPARATIONS.values(), ids=PREPARATIONS)
+def test_what_the_model_prepares_is_not_left_half_done(lines):
+    Path("prepares.py").write_text(PREPARES.format(lines))
+    Path("raw").touch()
+    run("fedavg", task="prepares:Prepares", resume=True)
+    assert (Path("ready").exists(), Path("raw").exists()) == (True, False)
 
 
 # ---- counting

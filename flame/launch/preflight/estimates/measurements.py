@@ -120,7 +120,7 @@ def measure(
     try:
         with prepare(condition, worlds[0]) as prepared:
             if not prepared.open_sparingly():
-                why = f"the task would change `{prepared.spared}`"
+                why = f"the task would write `{prepared.spared}`"
                 skipped = f"model, data and algorithm weren't checked, since {why}"
                 return LearnerFacts(skipped=skipped, has_estimates=False)
             forks = can_fork(prepared.condition, prepared.learner)
