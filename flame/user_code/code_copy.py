@@ -29,7 +29,6 @@ from flame.system.call_cache import memoized
 from flame.system.processes import forking_by_default
 from flame.user_code.annotation_changes import have_one_code
 from flame.user_code.counted_code import (
-    ANY,
     CountedCode,
     PlugInCode,
     counted_code,
@@ -59,6 +58,7 @@ from flame.user_code.project_paths import script_folder
 from flame.user_code.script_classes import Copies, PickledClasses, find_definition
 from flame.user_code.secrets import Secrets, script_secrets
 from flame.user_code.value_digests import (
+    ANY,
     NotCopied,
     ValueDigest,
     is_importable,

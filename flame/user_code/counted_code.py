@@ -25,13 +25,14 @@ from flame.user_code.module_search import (
 )
 from flame.user_code.outside_values import ANY_WORD, PARSES, WITH_SETTINGS
 from flame.user_code.syntax_trees import PLAIN_DECORATOR, node_of
-from flame.user_code.value_digests import ValueDigest, is_of_script
+from flame.user_code.value_digests import ANY, ValueDigest, is_of_script
 
-ANY, ALIAS = "*", "="
-"""The name of code that may use any definition, and the end of a name that only gets another."""
+ALIAS = "="
+"""The end of a name that only gets another."""
 _LOOKUPS = {
     *("globals", "__import__", "import_module", "getmodule", "locate", "resolve_name", "getdoc"),
     *("__globals__", "f_globals", "__subclasses__", "__init_subclass__", "__doc__", "getsource"),
+    *("instantiate", "get_class", "get_object"),  # Hydra's, whose names stand in other files
 }
 _READERS = {
     PARSES: re.compile(r"\b(argv|parse_(known_)?(intermixed_)?args\w*)\b"),
@@ -113,6 +114,9 @@ def _through_imports(counted: list[Statement], modules: Modules) -> set[str]:
         for name, value in [*variables.items()]:  # such as `run = wandb.init()`
             if str(type(value).__module__).startswith(WITH_SETTINGS):
                 targets[name].add(_whole_name(value))
+            elif type(value) is ModuleType and value.__name__ in modules:
+                is_submodule = value.__name__ == f"{variables['__name__']}.{name}"
+                targets[name].update([] if is_submodule else [value.__name__])
     own = {part for name in modules for part in name.split(".")}
     own |= {name for name, its in targets.items() if its & modules.keys()}
     found = {*targets[ANY]}

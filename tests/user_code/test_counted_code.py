@@ -44,6 +44,7 @@ def counted(fit, utils):
         ("getattr(utils, self.name)", "A = 1", True),
         ("utils.__dict__[self.name]", "A = 1", True),
         ("sys.modules[self.name]", "A = 1", True),
+        ("hydra.utils.instantiate(self.config)", "class B:\n width = 1", True),
         ("utils.f()", "def f(): return globals()[name]\nA = 1", True),
         ("utils.f()", "def f(): return eval(name)\nA = 1", True),
         ("getattr(utils.same, self.name)", "import utils as same\nA = 1", True),
@@ -189,6 +190,25 @@ def test_all_counts_if_a_run_calls_what_nothing_names(run):
     run(2)
     assert rows()[0] == [1, 1]
     assert model_of(run()) == model_of(run(runs="fresh")) != model_of(first)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("value", "rate"),
+    [("lambda: utils.BASE", "utils.GIVEN()"), ("utils", "getattr(utils.GIVEN, 'base'.upper())")],
+)
+def test_all_counts_if_a_value_reaches_a_module(project, kernel, value, rate):
+    def run(base):
+        Path("utils.py").write_text(f"BASE = {base}\nGIVEN = None")
+        forget_modules(project)
+        settings = SETTINGS | {"stop": {"rounds": 1}, "method": "method:Scaled"}
+        condition = library.Condition(task="task:Mine", **settings)
+        script(kernel, f"__file__ = 'script.py'\nimport utils\nutils.GIVEN = {value}")
+        return library.run(condition, resume=True).path
+
+    Path("method.py").write_text(METHOD % rate)
+    first = run(0.1)
+    assert model_of(run(0.25)) != model_of(first)
 
 
 def test_a_mark_keeps_runs_for_good_and_covers_no_later_edit(run, monkeypatch, capsys):
