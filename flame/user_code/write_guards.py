@@ -89,5 +89,5 @@ def sparing_files(task: object, has_code: bool) -> Iterator[None]:
     except WouldWrite as file:
         raise WouldOverwrite(
             f"flame calls your code outside a run for this, and it would change `{file}`",
-            f"move that file away, or allow the change with `{MAY_OVERWRITE}=1` in the environment",
+            f"copy it if you need it, and repeat with `{MAY_OVERWRITE}=1` in the environment",
         ) from None

@@ -438,8 +438,9 @@ def test_the_trained_model_needs_no_metrics_but_its_module(monkeypatch):
     )
     before = files(with_times=True)
     weight = scored.model()[0].weight
-    with pytest.raises(ConfigError, match=r"would change `first\.pt`"):
+    with pytest.raises(ConfigError, match=r"would change `first\.pt`") as refusal:
         built.model()
+    assert "move" not in str(refusal.value)  # each call saves the file again
     assert files(with_times=True) == before
     monkeypatch.setenv("FLAME_MAY_OVERWRITE", "1")
     assert built.model()[0].weight.equal(weight)
