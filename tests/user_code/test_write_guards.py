@@ -10,6 +10,7 @@ from itertools import cycle
 from pathlib import Path
 
 import pytest
+import torch
 
 import flame as library
 from flame.errors import ConfigError
@@ -304,6 +305,21 @@ def test_the_run_begins_in_its_folder_and_with_gradients():
     Path("out").mkdir()
     assert run(own(AROUND)).verdict == "COMPLETED"
     assert Path("out/log").read_text() == "0123"
+
+
+CONVERTING = """
+    def fit(self, client):
+        super().fit(client)
+        torch.save(client.model.double().state_dict(), "last.pt")
+        client.model.float()
+"""
+
+
+@pytest.mark.slow
+def test_the_run_begins_with_a_model_that_the_trial_has_not_converted():
+    ended = run(own(CONVERTING))
+    assert ended.verdict == "COMPLETED", ended.reason
+    assert {each.dtype for each in torch.load("last.pt").values()} == {torch.float64}
 
 
 # ---- the task's `model` and `metrics`

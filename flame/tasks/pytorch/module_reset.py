@@ -44,8 +44,13 @@ class Isolation:
             for weight in self._module.parameters()
             for kind in TENSOR_HOOKS
         ]
+        memory = [(weight, weight.data) for weight in self._module.parameters()]
         try:
             yield
+        except BaseException:  # a stop may come between `model.cpu()` and its reversal
+            for weight, values in memory:
+                weight.grad, weight.data = None, values
+            raise
         finally:
             for layer in layers:
                 layer.restore()
