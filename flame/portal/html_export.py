@@ -85,7 +85,7 @@ def _tables(opened: OpenedRuns, reading: Reading, listed: Record) -> Record:
 
     These are of a run, a pair, a seed, an arm, an experiment's results, all its runs, and all runs.
     """
-    groups, singles = defaultdict[object, list[Path]](list), {}
+    groups, singles = defaultdict[object, list[Path]](list), dict[str, Any]()
     reported = {
         name for each in listed["experiments"] for arm in each["arms"] for name in arm["runs"]
     }

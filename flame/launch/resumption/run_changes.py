@@ -32,14 +32,14 @@ _UNSEEN = (None, IGNORED, DECLARED)
 class RunChange(NamedTuple):
     """why: a sentence without its subject, the run; empty if nothing that counts has changed.
 
-    is_edit: the code is among the changes. count: how many there are.
+    is_edit: the code is among the changes. changes: how many there are.
     version: what the run must note if it is kept; None if that is its last version already.
     """
 
     why: str
     mark: str
     is_edit: bool
-    count: int
+    changes: int
     uncompared: list[str]
     version: KeptVersion | None
 
@@ -80,12 +80,12 @@ def change_since(
             why,
             short_digest(ascii(states).encode())[:8],
             bool(code),
-            sum(map(len, (code, changed, read.digests, found, new))),
+            len([*code, *changed, *read.digests, *found, *new]),
             [*uncompared_values(before, now), *read.unsure],
             None if is_noted else today,
         )
 
-    return min(map(since, reversed(versions)), key=lambda each: each.count)
+    return min(map(since, reversed(versions)), key=lambda each: each.changes)
 
 
 def _other_code(
