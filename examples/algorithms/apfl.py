@@ -3,8 +3,7 @@
 v and alpha step down the loss of the mixture, from before w's step. Both v and w use `optimizer`
 and `max_grad_norm`, and alpha takes plain steps. The authors' code mixes outputs, after w's step,
 and moves alpha once a round, with a decay. PFLlib trains v on its own loss. Here alpha stays
-between 0 and 1, v begins as the first model that its client gets, and the mixture has its own
-buffers, such as the statistics of a batch norm.
+between 0 and 1, v begins as its client's first model, and the mixture has its own buffers.
 """
 
 import torch

@@ -3,8 +3,7 @@
 import torch
 
 import flame
-from flame.errors import ConfigError
-from flame.examples.algorithms.directions import move, refuse_unused_settings
+from flame.examples.algorithms.directions import move, refuse_late, refuse_unused_settings
 
 
 class DeComFl(flame.Algorithm):
@@ -45,8 +44,7 @@ class DeComFl(flame.Algorithm):
         return {"moves": moves.flatten()}
 
     def combine(self, server, replies):
-        if any(reply.version != server.version for reply in replies):
-            raise ConfigError("DeComFL got a late reply", "set `loop: sync` and `staleness: exact`")
+        refuse_late("DeComFL", server, replies)
         server.state["known"][[reply.client for reply in replies]] = len(server.state["moves"])
         server.state["moves"] = torch.cat([server.state["moves"], server.mean(replies)["moves"]])
         move(server.parameters, replies[0].message["seed"], server.mean(replies)["moves"].tolist())

@@ -24,3 +24,9 @@ def move(parameters, first_seed, distances):
             total.add_(torch.randn(part.shape, generator=generator).to(total), alpha=length)
         if total is not part:
             part.copy_(total)
+
+
+def refuse_late(method, server, replies):
+    """A late reply's numbers belong to other directions than those of this round."""
+    if any(reply.version != server.version for reply in replies):
+        raise ConfigError(f"{method} got a late reply", "set `loop: sync` and `staleness: exact`")

@@ -17,10 +17,10 @@ from flame.errors import TelemetryError
 from flame.portal.derived_records import ROOT, SUMMED, Record
 from flame.portal.downsampling import SERIES, thinned
 from flame.portal.node_records import MOST_POINTS, History
-from flame.portal.opened_runs import OpenedRuns, Reading
+from flame.portal.opened_runs import OpenedRuns, ReadRuns
 from flame.portal.page import Theme, render
 from flame.portal.run_list import listing
-from flame.portal.tables import Comparison
+from flame.portal.tables import ComparedRuns
 from flame.store.redaction import for_others
 from flame.store.rundir import RunDir
 from flame.system.warning import warn_user
@@ -80,7 +80,7 @@ def save(
     file.write_text(render(f"{title} · flame", {"archive": data}, theme), encoding="utf-8")
 
 
-def _tables(opened: OpenedRuns, reading: Reading, listed: Record) -> Record:
+def _tables(opened: OpenedRuns, reading: ReadRuns, listed: Record) -> Record:
     """Return the `tables` that a reader is likely to open, the smallest first, and each `single`.
 
     These are of a run, a pair, a seed, an arm, an experiment's results, all its runs, and all runs.
@@ -97,7 +97,7 @@ def _tables(opened: OpenedRuns, reading: Reading, listed: Record) -> Record:
     sets, tables = sorted(dict.fromkeys(map(tuple, groups.values())), key=len), []
     most = max(FEWEST_TARGETS, MOST_COSTS // sum(map(len, sets)))
     for paths in sets:
-        comparison = Comparison(opened.read(paths))
+        comparison = ComparedRuns(opened.read(paths))
         table = comparison.table()
         singles |= (own := table.pop("single"))
         tables.append(table | {"runs": [*own], "targets": comparison.saved_targets(most)})

@@ -34,7 +34,7 @@ def stamp_of(run: Path) -> Stamp:
     return frozenset(found)
 
 
-class Reading(NamedTuple):
+class ReadRuns(NamedTuple):
     """runs: each with what the list says of it. unreadable: why each of the others is left out."""
 
     runs: dict[OpenedRun, Record]
@@ -55,8 +55,8 @@ class OpenedRuns:
         self._verdict_of, self._are_named = verdict_of, are_named
         self._kept: dict[Path, tuple[object, RunDir, OpenedRun, Record]] = {}
 
-    def read(self, paths: Iterable[Path]) -> Reading:
-        found, same_code, winners_in = Reading({}, {}), SameCode(paths := [*paths]), cache(Winners)
+    def read(self, paths: Iterable[Path]) -> ReadRuns:
+        found, same_code, winners_in = ReadRuns({}, {}), SameCode(paths := [*paths]), cache(Winners)
         for path in paths:
             try:
                 run, opened, summary = self._open(path, same_code)

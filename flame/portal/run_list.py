@@ -11,11 +11,11 @@ from flame.analysis.tuning.best_settings import tuning_notes
 from flame.config.files.sweeps import describe_point
 from flame.errors import ConfigError
 from flame.portal.derived_records import Record
-from flame.portal.opened_runs import Reading
+from flame.portal.opened_runs import ReadRuns
 from flame.portal.tables import last_values, notes_on_todays_code
 
 
-def listing(reading: Reading) -> Record:
+def listing(reading: ReadRuns) -> Record:
     """Return the `runs`, their `experiments`, the `columns` of both, and `notes`.
 
     A real run is ranked among real ones, as with `--where world=real`.

@@ -15,7 +15,7 @@ from flame.analysis.tables.metric_columns import heading, target_costs, usual_me
 from flame.analysis.tuning.best_settings import Seeds
 from flame.errors import TelemetryError
 from flame.portal.derived_records import Record
-from flame.portal.opened_runs import Reading
+from flame.portal.opened_runs import ReadRuns
 from flame.store.curve_file import UNFINISHED
 from flame.store.flame_code import code_of_source
 from flame.store.reported_runs import report
@@ -53,10 +53,10 @@ def last_values(arms: Sequence[Seeds], names: Sequence[str]) -> tuple[Record, li
     return columns, rows
 
 
-class Comparison:
+class ComparedRuns:
     """The table of some named runs. Raises TelemetryError if none can be read."""
 
-    def __init__(self, reading: Reading) -> None:
+    def __init__(self, reading: ReadRuns) -> None:
         if not reading.runs:
             raise TelemetryError("; ".join(reading.unreadable.values()) or "the run was deleted")
         self._results = Results(with_earlier_code([*reading.runs]), reading.notes)

@@ -16,7 +16,7 @@ from flame.portal.derived_records import Record
 from flame.portal.node_records import History
 from flame.portal.opened_runs import OpenedRuns
 from flame.portal.run_list import listing
-from flame.portal.tables import Comparison
+from flame.portal.tables import ComparedRuns
 from flame.store.rundir import RunDir
 
 Answer = tuple[int, bytes]
@@ -29,8 +29,8 @@ def listed(*paths: Path) -> Record:
     return found | {"arms": [arm for each in found["experiments"] for arm in each["arms"]]}
 
 
-def compared(*paths: Path) -> Comparison:
-    return Comparison(OpenedRuns(verdict_of, are_named=True).read(paths))
+def compared(*paths: Path) -> ComparedRuns:
+    return ComparedRuns(OpenedRuns(verdict_of, are_named=True).read(paths))
 
 
 class Growing:

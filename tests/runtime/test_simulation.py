@@ -182,7 +182,8 @@ class TestCrash:
             "`t0`: job 1 failed twice: MemoryError: full",
         )
         (end,) = ledger.of(RunEnd)
-        assert (end.verdict, end.reason) == (outcome.verdict, outcome.reason)
+        assert end.verdict == "CRASH"
+        assert end.reason == "MemoryError; the error is in the run's folder"
 
     def test_an_evaluation(self) -> None:
         outcome, _, ledger = simulated(

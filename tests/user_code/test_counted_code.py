@@ -211,6 +211,7 @@ def test_all_counts_if_a_value_reaches_a_module(project, kernel, value, rate):
     assert model_of(run(0.25)) != model_of(first)
 
 
+@pytest.mark.warns("you have edited `utils.py`")
 def test_a_mark_keeps_runs_for_good_and_covers_no_later_edit(run, monkeypatch, capsys):
     first = run()
     edit("utils.py", "0.1 * 2", "2 * 0.1")

@@ -144,4 +144,5 @@ def _edits(run: RunDir, code: Code, now: Origin, has_other_values: bool) -> Iter
 def _listed(names: list[str], module: str = "") -> str:
     """A module's own name stands for its statements outside of definitions."""
     shown = [name for name in names if name != module]
-    return f" ({named(shown)}{', and outside of them' * (shown != names)})" if shown else ""
+    others = "" if shown == names else ", and outside of them"
+    return f" ({named(shown)}{others})" if shown else ""
