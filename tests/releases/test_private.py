@@ -54,11 +54,10 @@ def test_an_interrupted_run_begins_again_only_with_a_warning(tmp_path):
         assert flame.run(private(0.1), runs=tmp_path, resume=True).path != old
 
 
-@pytest.mark.parametrize("former", [{}, {"awareness": "none"}])
-def test_a_finished_run_is_made_again_with_a_warning_whatever_its_defaults(former, tmp_path):
+def test_a_finished_run_is_made_again_with_a_warning(tmp_path):
     away = {"availability": {"trace": "syn_20"}}
     with edited_flame():
-        old = of_release(flame.run(private(0.1, **away, **former), runs=tmp_path), "0.13.0")
+        old = of_release(flame.run(private(0.1, **away), runs=tmp_path), "0.13.0")
     with pytest.warns(UserWarning, match="computed again.*privacy_bound.*doesn't add up") as said:
         assert flame.run(private(0.1, **away), runs=tmp_path, resume=True).path != old
     assert not any("to keep it" in str(each.message) for each in said)

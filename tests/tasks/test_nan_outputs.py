@@ -209,6 +209,17 @@ def test_personal_models_that_diverge_alone_end_the_run(up, tmp_path):
     assert run(1e4).verdict == "DIVERGED"
 
 
+class Deeper(Small):
+    """Its last layer adds infinities of both signs. An overflow alone gives NaN only where the
+    processor rounds each product before it adds.
+    """
+
+    def model(self):
+        first = super().model()
+        classes = first[-1].out_features
+        return torch.nn.Sequential(first, torch.nn.Linear(classes, 8), torch.nn.Linear(8, classes))
+
+
 def personal(method, **more):
     return condition(method, eval={"held_out": 0.2}, **more)
 
@@ -227,6 +238,7 @@ def personal(method, **more):
 )
 def test_any_personal_models_that_diverge_end_the_run(method, tmp_path):
     task = Small(norm=method == {"type": "fedbn", "lr": 1e8, "steps": 5})
+    task = Deeper() if isinstance(method, Alone) else task
     run = flame.run(personal(method, task=task), runs=tmp_path)
     assert run.verdict == "DIVERGED"
     assert_lawful(run)
