@@ -283,6 +283,7 @@ WORKLOADS = {
     ),
     "perceptron": PERCEPTRON,
     "tiny-clients": TINY,
+    "short-jobs": replace(TINY, model=PERCEPTRON.model, clients=1000, cohort=300, rounds=8),
     "char-lstm": Workload(
         model=partial(CharLstm, 80, 256, 2),
         data=texts(40, 80),
