@@ -106,7 +106,7 @@ class Points(NamedTuple):
             what = f"line {lines[columns[odd.column].index(odd.cell)]} has {shown(odd.cell)}"
             raise ConfigError(f"{what}, which {odd}", "write numbers like 1200 or 0.85") from None
 
-    def decimal_sign(self, places: Collection[int], setting: str) -> str | None:
+    def decimal_sign(self, places: Collection[int]) -> str | None:
         """Return the sign that the file shows, if these columns need one. Raises ConfigError."""
         columns = [*zip_longest(*(row[: self.width] for _, row in self.rows()), fillvalue="")]
         twofold = (
@@ -120,10 +120,7 @@ class Points(NamedTuple):
         if sign := sign_for(cell, proven_signs(columns, self.separator), self.separator):
             return sign
         mark = "comma" if "," in cell else "point"
-        values = {sign: read_numbers([[cell]], sign)[0][0] for sign in ".,"}
-        choices = (f'`{setting}: {{decimal: "{sign}"}}` for {it}' for sign, it in values.items())
-        hint = f"give {', or '.join(choices)}"
-        raise ConfigError(f"{shown(cell)} may have a decimal {mark} or one for thousands", hint)
+        raise ConfigError(f"{shown(cell)} may have a decimal {mark} or one for thousands", "")
 
     def rows(self) -> Iterator[tuple[int, Row]]:
         lines = (trimmed(line, self.separator) for line in self.lines)

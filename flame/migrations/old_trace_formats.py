@@ -12,13 +12,14 @@ import polars as pl
 from flame.config.files.fluxtune_devices import has_section
 from flame.config.fleet.faults import Direction
 from flame.config.fleet.link_trace_format import (
+    LATEST_START_S,
     TraceFormat,
     bandwidth_places,
     columns_of,
     has_no_bandwidth,
     names_rate,
 )
-from flame.config.fleet.link_traces import LATEST_START_S, points_of
+from flame.config.fleet.link_traces import points_of
 from flame.config.registry import CLIENT, DELAYS, TRACES, entries_of, numbers_first, read
 from flame.core.link_trace import even_parts
 from flame.core.time import seconds
@@ -114,7 +115,7 @@ def had_other_columns(file: Path, went_by_titles: bool) -> bool:
             then = table.read(*places)[1]
             if (then[0][0] or 0) * unit_s > LATEST_START_S:
                 return True
-            return table.read(*places, decimal=table.decimal_sign(places, ""))[1] != then
+            return table.read(*places, decimal=table.decimal_sign(places))[1] != then
     return False
 
 

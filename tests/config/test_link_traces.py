@@ -4,6 +4,7 @@ import re
 from compression import zstd
 
 import pytest
+import yaml
 
 import flame
 from flame.config.fleet.link_trace_format import TraceFormat
@@ -12,7 +13,6 @@ from flame.config.fleet.wan import Wan
 from flame.core.time import MILLISECOND, SECOND
 from flame.errors import ConfigError
 from flame.fleet.work_durations import networks
-from tests.refusals import assert_refused
 
 MEGABIT = 125_000
 
@@ -52,6 +52,9 @@ def trace_of(text, folder, **form):
         "time,cell,mbps\n0,7,1\n0,8,1\n2,7,0\n3,7,0.5\n",
         ",t,mbps\n0,0,7\n1,0,1\n2,2,0\n3,3,0.5\n",
         "[ms] rxBytesPerSec\n0 125000\n2000 0\n3000 62500\n",
+        "start_s,mbps\n0,1\n2,0\n3,0.5\n",
+        "epoch_s,kbit/s\n1700000000,1000\n1700000002,0\n1700000003,500\n",
+        "Zeit (ms);Mbit/s\n0;1\n2000;0\n3000;0,5\n",
         "seconds,mbps\n-,-\n0,1\n2,0\n3,0.5\n",
         "# bandwidth trace\n0 1\n2 0\n3 0.5\n",
         ",0,1\n0,0,1\n1,2,0\n2,3,0.5\n",
@@ -82,15 +85,15 @@ def test_a_transfer_ends_with_its_last_packet(tmp_path):
     [
         ("", "has no numbers"),
         ("0 1\n1\n", "line 2 has 1 instead of 2 fields"),
-        ("0 1 2\n", "doesn't have two columns, but 3"),
-        ("Timestamp,Mode,Down,Up\n2026.05.04,LTE,4000,35\n", "bandwidth: `Down`, `Up`"),
+        ("0 1 2\n", "no single column is titled as the time"),
+        ("Timestamp,Mode,Down,Up\n2026.05.04,LTE,4000,35\n", "doesn't have two columns"),
         ("0,1\n1,\n2,3\n", "line 2 has"),
         ("0\t1,210\n2\t1,300\n", "1,210.* may have a decimal comma"),
         ("0;1.210\n2;1.300\n", "1.210.* may have a decimal point"),
-        ("time,dl_mbps,ul_mbps\n0,1,2\n", "may be the bandwidth: `dl_mbps`, `ul_mbps`"),
-        ("time,speed,cell\n0,1,2\n", "doesn't have two columns"),
-        ("time,loss_rate\n0,0.1\n", "`loss_rate` doesn't look like a bandwidth"),
-        ("timestamp,mbps\n1700000000000,1\n", "too late for seconds since 1970"),
+        ("time,dl_mbps,ul_mbps\n0,1,2\n", "no single column is titled as the bandwidth"),
+        ("time,speed,cell\n0,1,2\n", "no single column is titled as the bandwidth"),
+        ("time,loss_rate\n0,0.1\n", "`loss_rate` has no known unit"),
+        ("timestamp,mbps\n1700000000000,1\n", "too late for seconds"),
         ("0;1.5\n2;2,5\n", "line 2 .* another decimal sign"),
         ("about 0\t4.5\n1\t2.5\n2\t3\n", "line 1 has ..about"),
         ("0 1\n1 nan\n", "line 2 has ..1 nan"),
@@ -105,13 +108,13 @@ def test_a_transfer_ends_with_its_last_packet(tmp_path):
         ("time,client,mbps\n0,0,1\n0,1,50\n1,0,2\n", "line 3 has a second rate"),
         ("t,mbps,direction\n0,1,up\n0,50,down\n1,2,up\n", "line 3 has a second rate"),
         ("0,1,up\n0,50,down\n1,2,up\n", "line 2 has a second rate"),
-        ("client_id,bandwidth_mbps\n0,50\n1,2\n", "`client_id` isn't titled as a time"),
-        ("# client_id mbps\n0 50\n1 2\n", "`client_id` isn't titled as a time"),
-        ("duration_s,mbps\n1,50\n2,2\n", "`duration_s` isn't titled as a time"),
-        ("Mbit/s,Zeit\n1,1\n2,2\n", "`Mbit/s` isn't titled as a time"),
+        ("client_id,bandwidth_mbps\n0,50\n1,2\n", "`client_id` isn't titled as the time"),
+        ("# client_id mbps\n0 50\n1 2\n", "`client_id` isn't titled as the time"),
+        ("duration_s,mbps\n1,50\n2,2\n", "`duration_s` isn't titled as the time"),
+        ("Mbit/s,Zeit\n1,1\n2,2\n", "`Mbit/s` isn't titled as the time"),
         ("0 0\n1 0\n", "all its rates are 0"),
         ("A bus in kbit/s\n0 1\n", "unit `kbit/s`"),
-        ("time,kB\n0,1\n", "unit `kB`"),
+        ("time,kB\n0,1\n", "`kB` has no known unit"),
         ("seconds\n1\n2\n", "only column is `seconds`"),
         ("throughput\n1\n2\n", "only column is `throughput`"),
         ("seconds\tMbit/s\n0\t\n1\t\n", "column `Mbit/s` is empty"),
@@ -159,41 +162,6 @@ def test_what_a_file_manager_leaves_in_a_folder_is_no_trace(tmp_path):
 def test_a_factor_in_a_title_is_refused(unit, tmp_path):
     with pytest.raises(ConfigError, match="has a factor"):
         trace_of(f"time,rate ({unit})\n0,1\n2,0\n", tmp_path)
-
-
-@pytest.mark.parametrize(
-    "title", ["Download", "DL_bitrate", "rxkB/s", "throughputkbps", "DLKbps", "кбит/с", "Mbit/min"]
-)
-def test_a_rate_without_a_whole_unit_shows_what_each_unit_gives(title, tmp_path):
-    text = f"time,{title}\n0,60\n2,68\n"
-    with pytest.raises(ConfigError, match="has no known unit") as refused:
-        trace_of(text, tmp_path)
-    choices = dict(re.findall(r"`rate_unit: (\S+)` \((\S+)\)", refused.value.hint))
-    assert (choices["kbit/s"], choices["MB/s"]) == ("0.064", "512")
-    for unit, mbit in choices.items():
-        assert trace_of(text, tmp_path, rate_unit=unit).mean_mbit == pytest.approx(float(mbit))
-
-
-def test_a_time_with_another_title_needs_its_column_named(tmp_path):
-    text = "Zeit (min);Mbit/s\n0;1\n2;3\n"
-    assert_refused(
-        lambda: trace_of(text.replace("Zeit (min)", "Zeit"), tmp_path), "`time: 1`", "4 s"
-    )
-    assert trace_of(text, tmp_path, time=1).period == 240 * SECOND
-
-
-def test_a_doubt_on_the_unit_of_rates_offers_no_unit_of_time(tmp_path):
-    text = '"Interval start","Bits/s"\n0,1000000\n2,3000000\n'  # as Wireshark saves it
-    with pytest.raises(ConfigError, match=r"up_format\.rate_unit") as refused:
-        trace_of(text, tmp_path)
-    assert "time_unit" not in refused.value.hint
-    trace = trace_of(text, tmp_path, time=1, rate_unit="bit/s")
-    assert (trace.mean_mbit, trace.period) == (2, 4 * SECOND)
-
-
-def test_an_unclear_decimal_sign_shows_both_values(tmp_path):
-    choices = '{decimal: "."}` for 4.213,', '{decimal: ","}` for 4213'
-    assert_refused(lambda: trace_of("time;mbps\n0;4.213\n", tmp_path), *choices)
 
 
 DRIVE = (
@@ -245,8 +213,37 @@ def test_both_directions_may_be_columns_of_one_compressed_log(tmp_path):
         read_traces(str(log), "network.up_trace")
 
 
-def test_the_hint_for_several_bandwidths_suggests_no_other_column(tmp_path):
-    (file := tmp_path / "drive.csv").write_text("time,speed,dl_mbps,ul_mbps\n0,50,9,1\n")
+UNITLESS = "Download", "DL_bitrate", "rxkB/s", "throughputkbps", "DLKbps", "кбит/с", "Mbit/min"
+OPEN = {  # each means 2 Mbit/s for 4 s
+    **{f"time,{title}\n0,1000\n2,3000\n": "{rate_unit: kbit/s}" for title in UNITLESS},
+    "Zeit;Mbit/s\n0;1\n2;3\n": "{time: Zeit}",
+    "Mbit/s,Zeit\n3,0\n1,2\n": "{time: Zeit}",
+    '"Interval start","Bits/s"\n0,1000000\n2,3000000\n': "{time: Interval start}",
+    "time,speed,dl_mbps,ul_mbps\n0,50,9,1\n2,50,9,3\n": "{rate: ul_mbps}",
+    "time;mbps\n0;1.500\n2;2.500\n": "{decimal: .}",
+    "время;скорость\n0;1.000\n2;3.000\n": "{decimal: ',', rate_unit: kbit/s, time: время}",
+    "Times in ms, rates in kB/s\n\n0 125\n2000 375\n": "{rate_unit: kB/s, time_unit: ms}",
+    "0 1 7\n2 3 5\n": "{rate: 2, time: 1}",
+    DRIVE: "{rate: UL_bitrate, rate_unit: kbit/s, time: Stamp, time_unit: ms}",
+}
+
+
+@pytest.mark.parametrize(("text", "right"), OPEN.items())
+def test_one_refusal_lists_whole_formats_with_what_each_gives(text, right, tmp_path):
     with pytest.raises(ConfigError) as refused:
-        read_traces(str(file), "network.up_trace")
-    assert refused.value.hint == "give the title of the right one as `network.up_format.rate`"
+        trace_of(text, tmp_path)
+    lines = re.findall(
+        r"`network.up_format: (.*)` gives (.*) Mbit/s for (.*) s", refused.value.hint
+    )
+    assert (right, "2", "4") in lines
+    for written, mbit, length_s in lines:
+        trace = trace_of(text, tmp_path, **yaml.safe_load(written))
+        expected = pytest.approx((float(mbit), float(length_s)), rel=1e-3)
+        assert (trace.mean_mbit, trace.period / SECOND) == expected
+
+
+def test_a_price_asks_for_the_format_too(tmp_path):
+    (file := tmp_path / "speedtest.csv").write_text("Timestamp,Download\n0,5673810\n")
+    settings = {"hardware": ["raspberry_pi_5"], "network": {"down_trace": str(file)}}
+    with pytest.raises(ConfigError, match="`Download` has no known unit"):
+        flame.price(flame.Condition(**settings, stop={"rounds": 1}))

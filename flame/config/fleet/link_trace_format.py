@@ -1,19 +1,17 @@
 """What a link's trace doesn't say about itself, and what the titles of its columns do say."""
 
 import re
-from collections.abc import Mapping
-from typing import Literal
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Literal, NamedTuple
 
 from pydantic import PositiveInt
 
-from flame.core.link_trace import LinkTrace
-from flame.core.time import SECOND
+from flame.config.fleet.faults import LONGEST_S
 from flame.data.csv_rows import some_of
 from flame.data.text_files import plain_name
 from flame.data.xy_columns import Points
 from flame.errors import ConfigError
 from flame.policies.policy import Frozen
-from flame.system.warning import Refusal
 
 
 class TraceFormat(Frozen):
@@ -33,9 +31,6 @@ class TraceFormat(Frozen):
     time_unit: str | None = None
     rate_unit: str | None = None
     decimal: Literal[".", ","] | None = None
-
-
-# ---- The columns of a link's trace by their titles, and the units that these name.
 
 
 BREAK = re.compile(r"(?<=[a-z]{2})(?=[A-Z])|[^\w/]+|_")
@@ -74,11 +69,20 @@ AMOUNT = r"([kmg]i?|kilo|mega|giga)(b|bits?|bytes?)|bits?|bytes?"
 """Without `/s`, this may be per line as well as per second."""
 FACTOR = re.compile(r"\d(\^|e|\*\*)[-+]?\d|10[⁰¹²³⁴-⁹⁻]|\b10+ ?(?=[a-zA-Zµμ)\]])|(\bx|\*) ?\d")
 """In the title of a column, as in `10^6 bit/s`."""
-NO_UNIT = re.compile(r"(?i)\d[- ]?[a-z]+|(?<!in )\b([un]s|h|min|minute|hour|days)\b(?![)\]])")
-"""In the prose of a title: `20 minutes on a bus`, or `rush hour`."""
 PART_OF_UNIT = re.compile(r"[a-zA-Z][kmg]i?B(its?|ytes?)?[/pP]|(?i:mb(its?)?(/| per )(?!s))")
 """Where only a part of the unit would be read, as in `rxkB/s` or `Mbit/min`."""
-USUAL_UNITS = "bit/s", "kbit/s", "Mbit/s", "B/s", "kB/s", "MB/s"
+USUAL_UNITS = "Mbit/s", "kbit/s", "bit/s", "MB/s", "kB/s", "B/s"
+FINER = "ms", "us", "ns"
+LATEST_START_S = 1e11
+"""Seconds since 1970 stay below this for 3000 years, and milliseconds have passed it in 1973."""
+
+
+class Question(NamedTuple):
+    """What a file leaves open, the field of `TraceFormat` that settles it, and its choices."""
+
+    what: str
+    field: str
+    choices: Sequence[int | str]
 
 
 def columns_of(
@@ -86,14 +90,15 @@ def columns_of(
 ) -> tuple[tuple[int, int], float, float]:
     """Return the places of time and rate, and their units in s and Mbit/s. Raises ConfigError.
 
-    One title alone may be a part of a heading, so it neither swaps two columns nor gives a unit.
+    A stored run goes on with this reading. A new one needs a file without `questions`.
     setting: the name of `given`, for messages.
     """
     time, rate = _given_place(table, given.time, setting), _given_place(table, given.rate, setting)
     is_given = time is not None or rate is not None
     choose = f"name the columns by title or number, as in `{setting}: {{time: 1, rate: 2}}`"
-    rate = _rate_place(table, setting) if rate is None else rate
+    rate = _rate_place(table) if rate is None else rate
     time = _time_place(table) if time is None else time
+    # One title alone may be a part of a heading, so it swaps no columns.
     is_named = is_given or (time is not None and rate is not None)
     if time is not None and time == rate:
         raise ConfigError(f"its column `{table.title(time)}` would be both time and rate", choose)
@@ -101,50 +106,67 @@ def columns_of(
         time, rate = table.pair(time, rate) if is_named or table.width > 2 else (0, 1)
     except ConfigError as error:
         raise ConfigError(error.what, choose) from None
-    of_time, of_rate = table.title(time), table.title(rate)
-    if given.rate is None and has_no_bandwidth(table, rate):
-        raise ConfigError(f"its column `{of_rate}` doesn't look like a bandwidth", choose)
-    prose = table.prose if is_named else f"{table.prose} {of_time} {of_rate}"
     hint = f"give the unit of its times as `{setting}.time_unit`, such as s, ms or us"
-    seconds = _given_unit(SECONDS, given.time_unit, hint) or _unit(
-        SECONDS, of_time if is_named else "", f"{of_time} {NO_UNIT.sub(' ', prose)}", hint
-    )
+    seconds = _unit(SECONDS, given.time_unit, table.title(time), hint)
     hint = f"give the unit of its rates as `{setting}.rate_unit`, such as {', '.join(USUAL_UNITS)}"
-    mbit = _given_unit(MBIT, given.rate_unit, hint) or _unit(
-        {**MBIT, AMOUNT: 0.0}, of_rate if is_named else "", f"{of_rate} {prose}", hint
-    )
-    return (time, rate), seconds, mbit
+    return (time, rate), seconds, _unit(MBIT, given.rate_unit, table.title(rate), hint)
 
 
-def doubt_on_titles(
-    table: Points, given: TraceFormat, setting: str, places: tuple[int, int], trace: LinkTrace
-) -> Refusal | None:
-    """Ask for the format, unless it or the header says which are the times and the rates' unit.
+def questions(table: Points, given: TraceFormat) -> Iterator[Question]:
+    """Yield what neither the header nor the format says. An answer may change the later ones."""
+    try:
+        (time, rate), unit_s, _ = columns_of(table, given, "")
+    except ConfigError:
+        if not given.time and _time_place(table) is None:
+            yield Question("no single column is titled as the time", "time", _clocks(table))
+        elif not given.rate:
+            rates = _names(table, bandwidth_places(table) or range(table.width))
+            yield Question("no single column is titled as the bandwidth", "rate", rates)
+        return
+    try:
+        decimal = given.decimal or table.decimal_sign((time, rate))
+    except ConfigError as error:
+        yield Question(error.what, "decimal", ".,")
+        return
+    of_time, of_rate = table.title(time), table.title(rate)
+    is_heading = table.is_commented and not (_names_time(of_time) or names_rate(of_rate))
+    has_header = any(map(str.isalpha, of_time + of_rate)) and not is_heading
+    start_s = (table.read(time, decimal=decimal)[1][0][0] or 0) * unit_s
+    # A title with a unit may also be that of durations, but these are neither 0 nor years.
+    is_clock = _names_time(of_time) and (_named(CLOCK, of_time) or not 0 < start_s <= LONGEST_S)
+    is_clock = is_clock or any(ONLY_UNIT.fullmatch(header[time]) for header in table.headers)
+    is_settled = given.time or (given.time_unit and not names_rate(of_time))
+    if has_header and not (is_clock or is_settled):
+        what = f"`{of_time}` isn't titled as the time at which each rate begins"
+        yield Question(what, "time", _clocks(table))
+    # Prose may be about anything, so a unit in it is only a reason to ask.
+    prose = f"{table.prose} {of_time} {'' if has_header else of_rate}"
+    if not given.time_unit:
+        if start_s > LATEST_START_S:
+            yield Question("its first time is too late for seconds", "time_unit", FINER)
+        elif len(_named(SECONDS, of_time)) != 1 and (units := _others(SECONDS, prose)):
+            yield Question(f"its text has the unit `{units[0]}`", "time_unit", ["s", *units])
+    if not given.rate_unit:
+        if has_header and (len(_named(MBIT, of_rate)) != 1 or PART_OF_UNIT.search(of_rate)):
+            yield Question(f"`{of_rate}` has no known unit", "rate_unit", USUAL_UNITS)
+        elif not has_header and (units := _others({**MBIT, AMOUNT: 0.0}, prose)):
+            yield Question(f"its text has the unit `{units[0]}`", "rate_unit", USUAL_UNITS)
 
-    trace: what these columns give with `columns_of`.
-    """
-    of_time, of_rate = map(table.title, places)
-    has_titles = any(map(str.isalpha, of_time + of_rate))
-    if not has_titles or (table.is_commented and not (_names_time(of_time) or names_rate(of_rate))):
-        return None
-    doubts, remedies = [], []
-    is_unit = any(ONLY_UNIT.fullmatch(header[places[0]]) for header in table.headers)
-    is_clock = is_unit or (_named(CLOCK, of_time) and _names_time(of_time))
-    if not (is_clock or given.time or (given.time_unit and not names_rate(of_time))):
-        doubts.append(f"`{of_time}` isn't titled as a time")
-        remedies.append(
-            f"`time: {places[0] + 1}` if `{of_time}` says when each rate begins (the trace then"
-            f" lasts {trace.period / SECOND:g} s, unless you add another `time_unit`)"
-        )
-    units = _named(MBIT, of_rate)
-    if not given.rate_unit and (len(units) != 1 or PART_OF_UNIT.search(of_rate)):
-        mean = trace.mean_mbit / next(iter(units), 1)
-        sizes = {unit: _given_unit(MBIT, unit, "") or 1 for unit in USUAL_UNITS}
-        choices = (f"`rate_unit: {unit}` ({mean * size:.4g})" for unit, size in sizes.items())
-        doubts.append(f"`{of_rate}` has no known unit")
-        remedies.append(f"one of these, each with its mean in Mbit/s: {', '.join(choices)}")
-    remedy = f"give `{setting}` {', and '.join(remedies)}"
-    return Refusal(f"in its header, {', and '.join(doubts)}", remedy) if doubts else None
+
+def _clocks(table: Points) -> list[int | str]:
+    return _names(table, [at for at in range(table.width) if not names_rate(table.title(at))])
+
+
+def _names(table: Points, places: Sequence[int]) -> list[int | str]:
+    """Return what a format calls these columns."""
+    titles = table.titles[0]
+    are_usable = len(table.headers) == 1 and len({*map(plain_name, titles)}) == len(titles)
+    return [(are_usable and titles[at]) or at + 1 for at in places]
+
+
+def _others(sizes: Mapping[str, float], text: str) -> list[str]:
+    """Return the units in a text that aren't the default."""
+    return [unit for size, unit in _named(sizes, text).items() if size != 1]
 
 
 def bandwidth_places(table: Points) -> list[int]:
@@ -169,16 +191,10 @@ def is_no_bandwidth(title: str) -> bool:
     return bool(OTHER_MEASURE.search(BREAK.sub(" ", title.replace("%", " percent "))))
 
 
-def _rate_place(table: Points, setting: str) -> int | None:
+def _rate_place(table: Points) -> int | None:
     if len(found := bandwidth_places(table)) == 1:
         return found[0]
-    if table.width == 2:
-        return table.place(names_rate)
-    if found:
-        rivals = ", ".join(f"`{table.title(at)}`" for at in found[:10])
-        hint = f"give the title of the right one as `{setting}.rate`"
-        raise ConfigError(f"several of its columns may be the bandwidth: {rivals}", hint)
-    return None
+    return table.place(names_rate) if table.width == 2 else None
 
 
 def _time_place(table: Points) -> int | None:
@@ -200,13 +216,16 @@ def _given_place(table: Points, column: int | str | None, setting: str) -> int |
     return place
 
 
-def _given_unit(sizes: Mapping[str, float], unit: str | None, hint: str) -> float | None:
-    if unit is None:
-        return None
+def _unit(sizes: Mapping[str, float], given: str | None, title: str, hint: str) -> float:
+    """Return the size of the given unit, or else of the only one in a column's title."""
+    if given is None:
+        if FACTOR.search(title):
+            raise ConfigError(f"the title `{title}` has a factor", f"convert it, and {hint}")
+        return min(own) if len(own := _named(sizes, title)) == 1 else 1.0
     for pattern, size in sizes.items():
-        if re.fullmatch(pattern, BREAK.sub(" ", unit).strip(), re.IGNORECASE):
+        if re.fullmatch(pattern, BREAK.sub(" ", given).strip(), re.IGNORECASE):
             return size
-    raise ConfigError(f"the unit `{unit}` is unknown", hint)
+    raise ConfigError(f"the unit `{given}` is unknown", hint)
 
 
 def check_milliseconds(table: Points) -> None:
@@ -226,17 +245,6 @@ def names_rate(title: str) -> bool:
 def _names_time(title: str) -> bool:
     is_other = names_rate(title) or is_no_bandwidth(title)
     return bool(_named({**SECONDS, **CLOCK}, title)) and not is_other
-
-
-def _unit(sizes: Mapping[str, float], title: str, prose: str, hint: str) -> float:
-    """Return the unit of a column's title. Prose may be about anything, so its unit is refused."""
-    if FACTOR.search(title):
-        raise ConfigError(f"the title `{title}` has a factor", f"convert it, and {hint}")
-    if len(own := _named(sizes, title)) == 1 and all(own):
-        return next(iter(own))
-    for unit in (unit for size, unit in _named(sizes, prose).items() if size != 1):
-        raise ConfigError(f"its title has the unit `{unit}`", hint)
-    return 1.0
 
 
 def _named(sizes: Mapping[str, float], text: str) -> dict[float, str]:
