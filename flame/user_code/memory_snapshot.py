@@ -29,6 +29,7 @@ size of a container or an array, and the bytes of all arrays.
 """
 _PLAIN = (int, float, bool, str, bytes, type(None))
 _NAMESPACES = (SimpleNamespace, Namespace)
+_OF_TORCH = ("torch.nn.", "torch.optim.")
 
 
 class MemorySnapshot:
@@ -42,7 +43,7 @@ class MemorySnapshot:
         self._undo: list[Callable[[], object]] = [partial(os.chdir, os.getcwd())]
         if torch := sys.modules.get("torch"):
             self._undo.append(partial(torch.set_grad_enabled, torch.is_grad_enabled()))
-        self._room = MOST_BYTES
+        self._room, self._figures = MOST_BYTES, _open_figures()
         spaces = [vars(sys.modules[name]) for name in code.modules if sys.modules.get(name)]
         waiting, seen = deque([*policies, *copies.values(), *spaces]), dict[int, Any]()
         while waiting and len(seen) < MOST_OBJECTS:
@@ -56,6 +57,8 @@ class MemorySnapshot:
         for undo in self._undo:
             with suppress(Exception):  # what can't be set, the code hasn't changed either
                 undo()
+        for number in _open_figures() - self._figures:
+            sys.modules["matplotlib.pyplot"].close(number)
         for name in self._not_imported:
             sys.modules.pop(name, None)
         for logger in self._loggers():  # code often adds its file only `if not logger.handlers`
@@ -96,10 +99,14 @@ class MemorySnapshot:
         elif kind in (staticmethod, classmethod):
             yield value.__wrapped__
         else:
+            if kind.__name__ == "Parameter":
+                later(partial(setattr, value, "grad", value.grad))
             self._undo += filter(None, [self._undo_for_array(value) or _undo_for_state(value)])
 
     def _note_attributes(self, value: Any) -> Iterator[Any]:
-        if (kind := type(value)).__module__ in self._modules or kind in _NAMESPACES:
+        kind = type(value)
+        is_of_torch = any(base.__module__.startswith(_OF_TORCH) for base in kind.__mro__)
+        if kind.__module__ in self._modules or kind in _NAMESPACES or is_of_torch:
             yield from (kind, getattr(value, "__dict__", None))
             for slot in (each for base in kind.__mro__ for each in vars(base).values()):
                 if type(slot) is MemberDescriptorType:
@@ -107,12 +114,18 @@ class MemorySnapshot:
                     yield slot.__get__(value)
 
     def _undo_for_array(self, value: Any) -> Callable[[], object] | None:
-        if (torch := sys.modules.get("torch")) and type(value) is torch.Tensor:
+        torch = sys.modules.get("torch")
+        if torch and type(value) in (torch.Tensor, torch.nn.Parameter):
             value = value.detach().numpy()
         if type(value) is not np.ndarray or value.size > MOST_SIZE or value.nbytes > self._room:
             return None
         self._room -= value.nbytes
         return partial(np.copyto, value, value.copy())
+
+
+def _open_figures() -> set[int]:
+    pyplot = sys.modules.get("matplotlib.pyplot")
+    return {*pyplot.get_fignums()} if pyplot else set()
 
 
 def _undo_for_state(value: Any) -> Callable[[], object] | None:

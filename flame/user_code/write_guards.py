@@ -8,13 +8,19 @@ whose errors wouldn't reach flame.
 import os
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from inspect import unwrap
 from tempfile import gettempdir
 from typing import Literal
 
 from flame.errors import ConfigError
-from flame.user_code.inputs.access_hooks import TEMPORARY, Use, watched_by
+from flame.user_code.inputs.access_hooks import (
+    TEMPORARY,
+    Use,
+    call_in_loops,
+    watch_database,
+    watched_by,
+)
 from flame.user_code.inputs.record import is_users_file
 
 MAY_OVERWRITE = "FLAME_MAY_OVERWRITE"
@@ -40,6 +46,7 @@ class WriteGuard:
         self._allowed, self._caller = allowed, (os.getpid(), threading.get_ident())
         functions = (unwrap(getattr(type(task), name, len)) for name in _OF_DATA)
         self._of_data = {getattr(function, "__code__", None) for function in functions}
+        self._until_end = ExitStack()
         self._temporary_folder, self._temporary = gettempdir(), list[str]()
 
     def __call__(self, use: Use) -> None:
@@ -51,14 +58,22 @@ class WriteGuard:
         if path in self.written or not self._is_users(path):
             return
         exists = os.path.lexists(path)
+        is_caller = (os.getpid(), threading.get_ident()) == self._caller
         if use.how == "removed" and not exists:
+            return
+        if use.value == "sqlite3.connect" and exists and is_caller and watch_database(path):
             return
         is_new = not exists or (use.how != "removed" and os.path.isdir(path))
         if self._allowed == "all" or (self._allowed == "new" and is_new and not self.stopped_at):
             self.written |= {} if exists and is_new else {path: use.name}
-        elif (os.getpid(), threading.get_ident()) == self._caller:
+        elif is_caller:
+            if self.stopped_at:  # the code has caught the stop, and may try again for ever
+                self._until_end.callback(call_in_loops(use.callers, self._stop))
             self.stopped_at = self.stopped_at or use.name
-            raise WouldWrite(use.name)
+            self._stop()
+
+    def _stop(self) -> None:
+        raise WouldWrite(self.stopped_at)
 
     def _is_users(self, path: str) -> bool:
         """The path may also be the folder of a cache."""
@@ -69,7 +84,7 @@ class WriteGuard:
     @contextmanager
     def watching(self) -> Iterator[None]:
         """Raise WouldWrite, also if the code catches that or makes another error of it."""
-        with watched_by(self):
+        with watched_by(self), self._until_end:
             try:
                 yield
             except Exception:
@@ -89,5 +104,6 @@ def sparing_files(task: object, has_code: bool) -> Iterator[None]:
     except WouldWrite as file:
         raise WouldOverwrite(
             f"flame calls your code outside a run for this, and it would change `{file}`",
-            f"copy it if you need it, and repeat with `{MAY_OVERWRITE}=1` in the environment",
+            f"copy it if you need it, and repeat with `{MAY_OVERWRITE}=1` in the environment; if"
+            ' your code only reads it, open it with the mode `"r"`',
         ) from None

@@ -3,9 +3,10 @@
 import os
 import random
 import shutil
+import sqlite3
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from itertools import cycle
 from pathlib import Path
 
@@ -196,6 +197,50 @@ def test_fit_is_compared_before_combine_saves(line):
     assert "last.pt" not in files()
 
 
+@pytest.fixture
+def database():
+    with closing(sqlite3.connect("own.db")) as base, base:
+        base.execute("create table sizes as select 8 as width, x'00' as raw")
+
+
+USING = """
+import contextlib, sqlite3, task
+
+class Using(task.Mine):
+    def model(self):
+        with contextlib.closing(sqlite3.connect("own.db")) as base, base:
+            assert base.execute("select max(width) from sizes").fetchone() == (8,)
+            {}
+        return super().model()
+"""
+STATEMENTS = {
+    "base.execute('pragma table_info(sizes)')": False,
+    "base.execute('insert into sizes values (1, 0)')": True,
+    "base.executescript('create table if not exists other (x); drop table other')": True,
+    "base.execute('pragma user_version = 7')": True,
+    "base.execute('vacuum')": True,
+    "base.blobopen('sizes', 'raw', 1).write(b'1')": True,
+    "base.backup(copy := sqlite3.connect(':memory:')), copy.backup(base), copy.close()": True,
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("line", "writes"), STATEMENTS.items())
+def test_a_database_stops_a_command_only_if_it_is_written(database, line, writes):
+    Path("using.py").write_text(USING.format(line))
+    ended = run("fedavg", task="using:Using")
+    before = files(with_times=True)
+    with pytest.raises(ConfigError, match=r"would change .*own\.db") if writes else nullcontext():
+        assert ended.model()[0].out_features == 8
+    assert files(with_times=True) == before
+
+
+def test_a_query_does_not_end_the_trial(database):
+    query = "(base := sqlite3.connect('own.db')).execute('select * from sizes'), base.close()"
+    with pytest.raises(ConfigError, match="isn't a function of its arguments"):
+        run(own(UNSEEDED.format(query)))
+
+
 LATE = """
     def fit(self, client):
         super().fit(client)
@@ -244,6 +289,10 @@ FLAGS = {  # each defines `seen`, which is a list that the first call finds empt
     "nested": "STATE = {'a': {'seen': []}}\ndef seen(): return STATE['a']['seen']",
     "tensor": "N = torch.zeros(1)\ndef seen(): return [1] * int(N.add_(1) - 1)",
     "generator": "import random\nR = random.Random(0)\ndef seen(): return [1] * (R.random() < 0.8)",
+    "layer": "L = torch.nn.Linear(1, 1)\nL.bias.data.zero_()\n"
+    "def seen(): return [1] * int(L.bias.data.add_(1) - 1)",
+    "gradient": "B = torch.nn.Linear(1, 1).bias\n"
+    "def seen(): return [1] * (B.grad is not None, setattr(B, 'grad', torch.ones(1)))[0]",
     "counter": "import itertools\nN = itertools.count()\ndef seen(): return [1] * next(N)",
     "late import": "def seen():\n import helper\n return helper.SEEN",
 }
@@ -289,6 +338,43 @@ def log(text):
 """
     run(own(ONCE.format("log(server.version)"), head))
     assert (Path("imports").read_text(), Path("log").read_text().split()) == ("x", [*"0123"])
+
+
+DRAWING = """
+    def combine(self, server, replies):
+        super().combine(server, replies)
+        pyplot.plot([server.version])
+        write("lines", str(len(pyplot.gca().lines)), "a")
+        if server.version == 3:
+            pyplot.close()
+"""
+
+
+@pytest.mark.slow
+def test_the_run_draws_on_a_new_figure(monkeypatch):
+    monkeypatch.setenv("MPLBACKEND", "agg")
+    run(own(DRAWING, "from matplotlib import pyplot"))
+    assert Path("lines").read_text() == "1234"
+
+
+RETRYING = """
+    def combine(self, server, replies):
+        super().combine(server, replies)
+        while True:
+            try:
+                while True:
+                    try:
+                        return write("log", str(server.version), "a") and None
+                    except:
+                        pass
+            except:
+                continue
+"""
+
+
+def test_a_loop_that_tries_again_for_ever_is_left():
+    run(own(RETRYING))
+    assert Path("log").read_text() == "0123"
 
 
 AROUND = """
