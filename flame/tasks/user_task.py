@@ -63,7 +63,7 @@ class Task(Policy):
     """Whether inputs of bytes with four axes are divided by 255. If not, the model gets the bytes,
     or floats with their values if it fails on bytes. Without this line flame divides, but refuses
     bytes of only 0 and 1, pictures that differ by less than 1/30 at the first layer with weights,
-    and scored bytes where the test set has floats outside 0 to 1."""
+    and bytes in training, the test or other scored rows beside normalised floats in another."""
     lower_is_better: ClassVar[bool | Mapping[str, bool]]
     """Whether the score is an error, so that tuning, targets, peaks and stalls look for less. A
     dict says it of each metric that it names. By default, a score is an error if its name ends in

@@ -159,6 +159,29 @@ def test_bytes_are_not_scored_beside_normalised_floats(settings, parts):
     assert "floats outside 0 to 1" not in refused(made)
 
 
+def noisy(x):
+    return x + 0.1 * torch.randn_like(x)
+
+
+@pytest.mark.parametrize(
+    ("parts", "is_wrong"),
+    [
+        ({"augment": normalised}, True),
+        ({"augment": lambda x: noisy(normalised(x.flip(3)))}, True),
+        ({"test": NORMALISED["test"]}, True),
+        ({"test": NORMALISED["test"], "augment": lambda x: x.flip(3)}, True),
+        ({"train": lambda: (normalised(PICTURES[:40]), Y[:40])}, True),
+        ({"augment": lambda x: noisy(x / 255) + 0.5 * torch.randn(())}, False),
+        ({"augment": lambda x: x / 255 + torch.randn(())}, False),
+        ({"augment": lambda x: x / 255 * (1 + torch.rand(()))}, False),
+    ],
+)
+def test_training_and_test_have_one_scale(parts, is_wrong):
+    parts |= {"model": after(torch.clone)}
+    assert ("normalise both alike" in refused(learner(task(PICTURES, **parts)))) == is_wrong
+    assert "both alike" not in refused(learner(task(PICTURES, **parts, scale_bytes=True)))
+
+
 def test_bytes_that_only_augment_gets_are_in_no_doubt():
     made = learner(task(PICTURES, **NORMALISED))
     assert not refused(made)

@@ -8,6 +8,7 @@ weight whose input then differs, so layers for other inputs don't count.
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext, suppress
+from copy import deepcopy
 from functools import partial
 from typing import Any
 
@@ -26,6 +27,11 @@ LEAST_CONTRAST = 1 / 30
 """Pictures that are divided twice differ by 1/255, or a few times that if they are standardised."""
 NO_LAYERS = Tensor.to, Tensor.type_as, Tensor.sub, Tensor.div  # a pixel mean may be a parameter
 KEEP = "`scale_bytes = True` keeps the division"
+IF_RIGHT = (
+    "If the bytes have that scale as they are, add `scale_bytes = False` to the task, or"
+    " `scale_bytes = True` if they have it after the division"
+)
+DRAWS = 16
 
 
 def doubts_on_division(
@@ -60,16 +66,50 @@ def doubts_on_division(
 
 def doubt_on_scored_bytes(scored: Any, tests: Iterable[Samples]) -> Iterator[Refusal]:
     """scored: inputs that are scored beside the test set. They never pass through `augment`."""
-    pairs = (pair for samples in tests for pair in paired_tensors(scored, samples.x))
-    floats = (other for one, other in pairs if are_bytes(one) and other.is_floating_point())
-    if any(map(are_bytes, tensors(scored))) and any(map(leaves_unit, floats)):
+    if _are_on_two_scales(scored, (samples.x for samples in tests)):
         yield Refusal(
             "the rows that are scored beside the test set are bytes, which flame divides by 255,"
             " but the test set has floats outside 0 to 1, and `augment` scales no scored rows",
             "give these rows as floats on the scale of the test set, and don't scale them in"
-            " `augment`. If the bytes have that scale as they are, add `scale_bytes = False` to the"
-            " task, or `scale_bytes = True` if they have it after the division",
+            f" `augment`. {IF_RIGHT}",
         )
+
+
+def doubt_on_trained_scale(
+    model: Model, stored: Samples, trained: Any, tests: Iterable[Samples]
+) -> Iterator[Refusal]:
+    """stored: a batch of the training set. trained: its inputs after `augment`."""
+    if _are_on_two_scales(trained, (samples.x for samples in tests)):
+        sides = "trains on", "is tested on"
+    elif _are_on_two_scales(model.tested, [trained]) and _is_lasting(model, stored):
+        sides = "is tested on", "trains on"
+    else:
+        return
+    yield Refusal(
+        f"the model {sides[0]} bytes, which flame divides by 255, but {sides[1]} floats outside 0"
+        " to 1",
+        f"normalise both alike, best in the model. {IF_RIGHT}",
+    )
+
+
+def _are_on_two_scales(x: Any, others: Iterable[Any]) -> bool:
+    """Whether the inputs have bytes where any of the others has floats outside 0 to 1."""
+    pairs = (pair for other in others for pair in paired_tensors(x, other))
+    floats = (other for one, other in pairs if are_bytes(one) and other.is_floating_point())
+    return any(map(are_bytes, tensors(x))) and any(map(leaves_unit, floats))
+
+
+def _is_lasting(model: Model, stored: Samples) -> bool:
+    """Whether floats leave 0 to 1 by their scale. Noise would move black pixels both ways."""
+    if model.augment is None:
+        return True
+    black = map_tensors(lambda each: each * 0 if each.dim() == 4 else each, stored.x)
+    with suppress(Exception):  # user code may raise anything for a batch that it never meets
+        drawn = [model.augmented(*deepcopy((black, stored.y)))[0] for _ in range(DRAWS)]
+        pairs = (pair for x in drawn for pair in paired_tensors(model.tested, x))
+        pixels = torch.cat([other.flatten() for one, other in pairs if are_bytes(one)])
+        return bool(pixels.min() < 0 and pixels.max() <= 0)
+    return False
 
 
 def _contrast(model: Model, samples: Samples, pictures: Tensor, divisor: int) -> float:

@@ -28,7 +28,11 @@ from flame.tasks.device import Device
 from flame.tasks.generators import seeded
 from flame.tasks.pytorch.adapter_checks import dropped_parts
 from flame.tasks.pytorch.algorithm_autocast import mark_layers
-from flame.tasks.pytorch.autoconfig.byte_scale import doubt_on_scored_bytes, doubts_on_division
+from flame.tasks.pytorch.autoconfig.byte_scale import (
+    doubt_on_scored_bytes,
+    doubt_on_trained_scale,
+    doubts_on_division,
+)
 from flame.tasks.pytorch.autoconfig.call_signature import ModelCaller
 from flame.tasks.pytorch.autoconfig.declarations import declarations_of
 from flame.tasks.pytorch.autoconfig.inferred_defaults import PROBED, InferredDefaults
@@ -350,7 +354,7 @@ class Trial:
                     )
 
     def doubts_on_scored_rows(self, validation: Sequence[Rows]) -> Iterator[Refusal]:
-        """Compare the rows that are scored beside the test set with it."""
+        """Compare the test set with the rows that are scored beside it, and those of training."""
         setting, tested = self._setting, tensors(self.model.tested)
         if self._scale_bytes is not None or all(each.dim() != 4 for each in tested):
             return
@@ -358,13 +362,16 @@ class Trial:
         if setting.hosted is None:
             own.append(self.data.held_out(setting.clients[0]))
         scored = [self.data.read(np.resize(rows[:1], self.size)) for rows in filter(len, own)]
-        for samples in scored + [self.first_samples()] * setting.scores_training_rows:
-            yield from doubt_on_scored_bytes(samples.x, self._batches([*self._tried][-1]))
+        tests, first = partial(self._batches, [*self._tried][-1]), self.first_samples()
+        for samples in scored + [first] * setting.scores_training_rows:
+            yield from doubt_on_scored_bytes(samples.x, tests())
+        yield from doubt_on_trained_scale(self.model, first, self._trained, tests())
 
     def _augmented(self, samples: Samples) -> Samples:
         with self._task.blame("`augment`"):
             x, y = self.model.augmented(samples.x, samples.y)
         self.model.check_scale(x)
+        self._trained = x
         self.has_bytes |= any(map(are_bytes, tensors(x)))
         is_new = isinstance(y, Tensor) and y is not samples.y and y.dim()
         return samples._replace(x=x, y=y, size=len(y) if is_new else samples.size)
