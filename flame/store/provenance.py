@@ -55,7 +55,7 @@ class Origin(DataDigests):
     used: of all rows that it has used of the task's lazy data, by function. They are empty until
         the run has ended, and for data that never repeat. Releases up to 0.13 have none.
     used_clients: whose data these have; None for all.
-    sources, counted: of each plug-in's code, whole and without its unused definitions. `counted` is
+    sources, counted: of each plug-in's code, whole and without its unused functions. `counted` is
         empty if all has to count.
     packages: the versions that count (`flame.user_code.outside_values`).
     former: for today's digests of large data, those that releases up to 0.14 gave them. It is empty
@@ -87,7 +87,7 @@ class Origin(DataDigests):
 _ORIGIN = TypeAdapter(Origin)
 
 
-def origin_of_code(code: Code, *, is_whole: bool = False) -> Origin:
+def origin_of_code(code: Code) -> Origin:
     """Return the part of an origin that the user's code and values make up."""
     origin = Origin(
         modules=code.digests,
@@ -99,19 +99,16 @@ def origin_of_code(code: Code, *, is_whole: bool = False) -> Origin:
         return origin
     return replace(
         origin,
-        values=values.record if is_whole else values.counted_record,
-        counted={} if is_whole else values.counted,
+        values=values.record,
+        counted=values.counted,
         packages={name: version_of(name) for name in values.packages},
     )
 
 
 def counted_origin(run: RunDir, record: Record | None) -> Origin:
-    """Return a run's origin with all of its code and values, unless it is known to use no other."""
-    origin = origin_of(run)
+    """Return a run's origin, in which all code counts if it may have called an unused function."""
     is_watched = record and not run.world.joining and all(it.how != CALLED for it in record.inputs)
-    if is_watched or not (origin.counted and run.code and run.code.values):
-        return origin
-    return replace(origin, counted={}, values=run.code.values.record)
+    return origin_of(run) if is_watched else replace(origin_of(run), counted={})
 
 
 def origin_of(run: RunDir) -> Origin:

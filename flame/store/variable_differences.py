@@ -50,10 +50,10 @@ def other_values(
     return _described({name: two for name, two in texts.items() if _are_apart(two, seeds)})
 
 
-def changed_values(one: HasValues, other: HasValues) -> list[object]:
+def changed_values(one: HasValues, other: HasValues) -> dict[str, object]:
     """Return each value of the modules that differs, with what counts of its two texts."""
     both = sorted(_of_modules(one, other).items())
-    return [(name, [it.hashed()[:2] for it in two]) for name, two in both if _are_apart(two, ())]
+    return {name: [it.hashed()[:2] for it in two] for name, two in both if _are_apart(two, ())}
 
 
 def other_readable_values(one: HasValues, other: HasValues) -> bool:

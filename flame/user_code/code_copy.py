@@ -27,15 +27,14 @@ from flame.migrations.modules import former_names
 from flame.migrations.plug_ins import first_digest_of, shipped_place
 from flame.system.call_cache import memoized
 from flame.system.processes import forking_by_default
-from flame.user_code.annotation_changes import have_one_code
 from flame.user_code.counted_code import (
-    CountedCode,
     PlugInCode,
-    counted_code,
-    is_named,
-    named,
-    named_by_script,
-    statements_of,
+    counted_digests,
+    functions_of,
+    have_one_code,
+    reached_code,
+    text_of,
+    unused_functions,
 )
 from flame.user_code.importer import (
     import_current,
@@ -58,7 +57,6 @@ from flame.user_code.project_paths import script_folder
 from flame.user_code.script_classes import Copies, PickledClasses, find_definition
 from flame.user_code.secrets import Secrets, script_secrets
 from flame.user_code.value_digests import (
-    ANY,
     NotCopied,
     ValueDigest,
     is_importable,
@@ -121,6 +119,12 @@ class Code:
         """The digest of each module, by its file."""
         return {module.file: module.digest for module in self.modules.values()}
 
+    @property
+    def texts(self) -> list[str | bytes]:
+        """The sources of its modules and its script."""
+        cells = self.cells.texts.values() if self.cells else ()
+        return [*(module.source for module in self.modules.values()), *cells]
+
     def calls(self, *functions: str) -> bool:
         """Whether one of its modules calls a function with one of these names."""
         return any(module.calls.intersection(functions) for module in self.modules.values())
@@ -134,47 +138,30 @@ class Code:
 
         harmless: the digests of versions for which the run was kept.
         """
-        now = {**self.modules}
-        for name, module in self.modules.items():
+        edited, unused = [], self.values.unused if self.values else ()
+        for old in self.modules.values():
             with suppress(OSError):
-                now[name] = Module(module.name, module.path, module.path.read_bytes())
-        edited = [it for it in now if now[it].digest not in (self.modules[it].digest, *harmless)]
-        if not edited:
-            return []
-        before, after, words = statements_of(self.modules), statements_of(now), {ANY}
-        if self.values and self.values.counted and not is_whole:
-            used = {f"{at}.{it.defines}" for at in now for it in before[at]} - {*self.values.unused}
-            roots = (name.rpartition(".")[2] for name in used)
-            words = counted_code(PlugInCode((*now,)), now, roots).words
-        return [
-            now[it].file for it in edited if named(before[it], words) != named(after[it], words)
-        ]
+                new = Module(old.name, old.path, old.path.read_bytes())
+                if new.digest not in (old.digest, *harmless):
+                    left_out = () if is_whole else {*unused, *functions_of(new) - functions_of(old)}
+                    is_same = counted_digests(old, left_out) == counted_digests(new, left_out)
+                    edited += [] if is_same else [old.file]
+        return edited
 
-    def with_counted(
-        self, values: ModuleValues, settings: Mapping[str, frozenset[str]]
-    ) -> ModuleValues:
-        """Add what counts of the code to its values. settings: the words in each plug-in's."""
+    def with_counted(self, values: ModuleValues, settings: str) -> ModuleValues:
+        """Add what counts of the code to its values. settings: those of its plug-ins, as text."""
         if not self.sources or self.plug_ins.keys() != self.sources.keys():
             return values
-
-        def search(*more: str) -> dict[str, CountedCode]:
-            roots = {where: (*its, *values.named, *more) for where, its in settings.items()}
-            return {it: counted_code(self.plug_ins[it], self.modules, roots[it]) for it in roots}
-
-        found = search()
-        if any(ANY in each.words for each in found.values()):
-            found = search(ANY)
-        defined = {it.defines for its in statements_of(self.modules).values() for it in its}
-        unused = list[str]()
-        for name in self.modules:
-            its = (each.words for it, each in found.items() if name in self.plug_ins[it].modules)
-            words = set[str]().union(*its)
-            own = defined & vars(sys.modules[name]).keys() if sys.modules.get(name) else defined
-            unused += (f"{name}.{it}" for it in sorted(own) if not is_named(it, words))
-        words = set[str]().union(*(each.words for each in found.values()))
-        names = set[str]().union(*(each.imported for each in found.values()))
-        counted = {where: each.digest for where, each in found.items()}
-        return with_outside(replace(values, counted=counted, unused=(*unused,)), words, names)
+        unused, counted = unused_functions(self.modules, settings), {}
+        for where, each in self.plug_ins.items():
+            digests = {name: counted_digests(self.modules[name], unused) for name in each.modules}
+            counted[where] = short_digest(ascii([each.digest, digests]).encode())
+        start = [settings, values.held, *(each.text for each in self.plug_ins.values())]
+        statements, imports = reached_code(self.modules, start)
+        imports.update(*(each.imports for each in self.plug_ins.values()))
+        return with_outside(
+            replace(values, counted=counted, unused=(*unused,)), statements, imports
+        )
 
 
 def place_of(where: str) -> str:
@@ -293,8 +280,9 @@ def _code_of_script(where: str, kind: type, seed: int | None) -> Code:
     modules |= read_modules(found.imported_later)
     digest, own_seeds = _digest_of_script(found, seed)
     texts = memoized(found, lambda: script_texts(found, script_secrets()))
-    script = memoized((named_by_script, found), lambda: named_by_script(found))
-    plug_ins = {where: PlugInCode((*sorted(modules),), digest, script)}
+    text = memoized((text_of, found), lambda: text_of(found.met))
+    imports = frozenset(found.imported | found.imported_later)
+    plug_ins = {where: PlugInCode((*sorted(modules),), digest, text, imports)}
     sources = {where: digest_of(modules, digest)}
     return Code(sources, modules, None, own_seeds, texts, plug_ins=plug_ins)
 

@@ -29,7 +29,7 @@ import psutil
 from flame.system import import_snapshot
 from flame.system.call_cache import memoized
 from flame.system.warning import warn_user
-from flame.user_code.counted_code import statements_of
+from flame.user_code.counted_code import WORD, statements_of
 from flame.user_code.module_search import Module, Modules, file_of, read_modules, with_parents
 from flame.user_code.module_values import (
     Texts,
@@ -174,35 +174,42 @@ def import_current(names: Iterable[str], plug_in: str = "") -> dict[str, Module]
         # In this call's context, a run would take these texts for those after the import.
         before = Context().run(values_now, {name: modules[name] for name in outdated}).texts
         held = held_by_notebook(outdated)
-        set_by_script = {name: _may_be_set(modules[name]) for name in outdated}
+        set_by_script = _may_be_set({name: modules[name] for name in outdated})
         for name in outdated:
             _retire(name)
         with _serving(modules, may_reuse=True):
             for name in names:
                 import_module(name)
         for name, texts in before.items():
-            restore(modules[name], texts, set_by_script[name])
+            restore(modules[name], texts, set_by_script.get(name, {}))
         warn_of_lost_values(modules, before)
         watch_detached(held, outdated)
         modules = read_modules(names, plug_in)  # an import may have added to `sys.path`
     raise ImportError(f"{', '.join(sorted(_outdated(modules)))} changed with every import")
 
 
-def _may_be_set(module: Module) -> dict[str, Any]:
-    """Return the variables that keep their values if a script's module is imported again.
+def _may_be_set(modules: Modules) -> dict[str, dict[str, Any]]:
+    """Return the variables that keep their values if a script's modules are imported again.
 
-    These are all if it is only unknown which source ran, as when it was saved a moment ago. After
-    an edit, they are the constants that no edited statement names.
+    These are all if it is only unknown which source ran, as when one was saved a moment ago. After
+    an edit, they are the constants and functions that no edited statement names.
     """
     if "__file__" not in (main := vars(sys.modules["__main__"])) or "_ih" in main:
         return {}
-    variables = variables_of(module)
-    if (known := _FINDER.sources.get(sys.modules[module.name])) is None:
+    variables = {name: variables_of(module) for name, module in modules.items()}
+    known = {name: it for name in modules if (it := _FINDER.sources.get(sys.modules[name]))}
+    if len(known) < len(modules) and all(
+        it.digest == modules[it.name].digest for it in known.values()
+    ):
         return variables
-    old, new = ({*statements_of({"": each})[""]} for each in (known, module))
-    edited = {word for each in old ^ new for word in each.words}
-    constants = {it.defines for it in old & new if it.words <= {it.defines, ""}} - edited
-    return {name: variables[name] for name in constants & variables.keys()}
+    for name, module in known.items():
+        old, new = (
+            {it.text: it for it in statements_of(each.source)} for each in (module, modules[name])
+        )
+        edited = WORD.findall(" ".join(old.keys() ^ new.keys()))
+        constants = {it.name for it in new.values() if it.is_plain}.difference(edited)
+        variables[name] = {it: variables[name][it] for it in constants & variables[name].keys()}
+    return variables
 
 
 def imported_as(modules: Modules) -> Modules:

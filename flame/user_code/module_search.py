@@ -8,6 +8,7 @@ result doesn't depend on what else the process has imported. Where a name is com
 
 import ast
 import sys
+import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -185,12 +186,22 @@ class _Syntax(NamedTuple):
     calls: frozenset[str]
 
 
+def bare_tree(source: bytes | str) -> ast.Module:
+    """Return a syntax tree without docstrings, unless the code may read them."""
+    try:
+        with warnings.catch_warnings(action="ignore"):  # Python gives them at the import
+            tree = ast.parse(source)
+    except SyntaxError, ValueError:  # importing it will say so
+        return ast.Module([ast.Expr(ast.Constant(source))])
+    for node in ast.walk(tree) if "__doc__" not in str(source) else ():
+        if isinstance(node, _DOCUMENTED) and ast.get_docstring(node) is not None:
+            node.body = node.body[1:]
+    return tree
+
+
 @lru_cache(maxsize=4096)
 def _read(source: bytes, package: str) -> _Syntax:
-    try:
-        tree = ast.parse(source)
-    except SyntaxError, ValueError:  # importing it will say so
-        return _Syntax(short_digest(source), frozenset(), frozenset(), frozenset())
+    tree = bare_tree(source)
     calls = frozenset(_called(node) for node in ast.walk(tree) if isinstance(node, ast.Call))
     imports, computed = set[str](), set[str]()
     for node in ast.walk(tree):
@@ -205,8 +216,6 @@ def _read(source: bytes, package: str) -> _Syntax:
             start = _known_start(node.args[0])
             start = f"{package}." if start == "." else absolute_name(start, package)
             (imports if isinstance(node.args[0], ast.Constant) else computed).add(start)
-        elif isinstance(node, _DOCUMENTED) and b"__doc__" not in source:
-            node.body = node.body[1:] if ast.get_docstring(node) is not None else node.body
     digest = short_digest(ascii(plain_tree(tree)).encode())
     return _Syntax(digest, frozenset(imports), frozenset(computed), calls)
 

@@ -4,8 +4,7 @@ No source shows them, so they go with a run's code. Another process imports the 
 each variable that differs there. Then it compares again, and warns of what still differs.
 
 What a run changes itself, such as a cache, goes on counting as it was before the run. So does a
-module that only a run has imported. All others count, but for unused definitions (`counted_code`)
-and the names in `FLAME_IGNORES`.
+module that only a run has imported. All others count, but for the names in `FLAME_IGNORES`.
 """
 
 import os
@@ -17,7 +16,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from functools import cache, partial
+from functools import cache, partial, reduce
 from importlib import import_module
 from io import BytesIO
 from itertools import product
@@ -30,8 +29,10 @@ from pydantic import ConfigDict, with_config
 
 from flame.system.call_cache import memoized
 from flame.system.warning import warn_user
+from flame.user_code.counted_code import text_of
 from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart, not_written_out
 from flame.user_code.data_store import MissingData, MissingFile
+from flame.user_code.digest_exclusions import is_tool
 from flame.user_code.module_search import Module, Modules
 from flame.user_code.outside_values import (
     named_arguments,
@@ -42,7 +43,7 @@ from flame.user_code.outside_values import (
 from flame.user_code.secret_references import MissingSecret
 from flame.user_code.secrets import ListedNames, Secrets, listed_names
 from flame.user_code.secrets_in_source import note_sources
-from flame.user_code.value_digests import BOOKKEEPING, is_display, is_of_script
+from flame.user_code.value_digests import BOOKKEEPING, is_display, is_importable, is_of_script
 from flame.user_code.value_texts import (
     DECLARED,
     IGNORED,
@@ -100,9 +101,9 @@ class ModuleValues:
 
     arguments: the script's command line without its secrets, if the code parses that.
     data: the files that have the data among the values (`data_pickles`).
-    named: the classes and functions among the values.
+    held: the `text_of` the objects among the values. It isn't stored.
     counted: the digest of each plug-in's counted code. Releases up to 0.15 have none.
-    unused: the definitions and variables that don't count. packages: those whose versions do.
+    unused: the functions that don't count. packages: those whose versions do.
     secrets: what the pickles only refer to. process: the one that had them. Neither is stored.
     """
 
@@ -112,26 +113,17 @@ class ModuleValues:
     secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     process: int | None = None
     data: tuple[str, ...] = ()
-    named: tuple[str, ...] = ()
+    held: str = field(default="", repr=False)
     counted: Mapping[str, str] = field(default_factory=dict)
     unused: tuple[str, ...] = ()
     packages: tuple[str, ...] = ()
 
     @property
     def record(self) -> Texts:
-        """The texts by their whole names, as a run records them."""
-        modules = self.texts.items()
+        """The texts by their whole names. That of an unused function's defaults equals any."""
+        texts = {f"{at}.{name}": it for at, its in self.texts.items() for name, it in its.items()}
         return {
-            f"{at}.{name}".lstrip("."): text for at, its in modules for name, text in its.items()
-        }
-
-    @property
-    def counted_record(self) -> Texts:
-        """`record`, with a text that equals any other for each unused variable."""
-        unused = tuple(f"{name}." for name in self.unused)
-        return {
-            it: DECLARED if f"{it}.".startswith(unused) else text
-            for it, text in self.record.items()
+            name.lstrip("."): DECLARED if name in self.unused else texts[name] for name in texts
         }
 
     def only_compared(self) -> "ModuleValues":
@@ -150,12 +142,12 @@ def values_now(modules: Modules) -> ModuleValues:
     variables = {name: [*_described(modules[name], secrets)] for name in imported}
     texts, pickles, first_names = {}, dict[str, dict[str, bytes]](), dict[int, str]()
     arguments, data = None, DataFiles(secrets, _Pickler)
-    held = set[str]()
+    held = list[str]()
     for name, its in variables.items():
         found, pickles[name] = Texts(), {}
         for variable, value, described in its:
             found |= described.texts
-            held |= {it.partition(".")[0] for it in described.named} - {variable.partition(".")[0]}
+            held.append(text_of(described.met, f"{name}.{variable}"))
             if issubclass(type(value), ArgumentParser | Namespace):
                 arguments = [*secrets.without_secrets(sys.argv[1:])]
             if described.can_travel:
@@ -168,16 +160,15 @@ def values_now(modules: Modules) -> ModuleValues:
         if counted := _as_before_runs(sys.modules[name], found):
             texts[name] = counted
     pickles = {name: pickles[name] for name in texts}
-    files, named = (*data.files,), (*sorted(held),)
-    return ModuleValues(texts, pickles, arguments, secrets.held, os.getpid(), files, named)
+    files, text = (*data.files,), "\n".join(held)
+    return ModuleValues(texts, pickles, arguments, secrets.held, os.getpid(), files, text)
 
 
-def with_outside(values: ModuleValues, words: set[str], names: set[str]) -> ModuleValues:
-    """Add the arguments, settings and packages that the counted code has among these names."""
+def with_outside(values: ModuleValues, statements: list[str], imports: set[str]) -> ModuleValues:
+    """Add the arguments, settings and packages that some `reached_code` names."""
     texts, pickles = Texts(), dict[str, bytes]()
-    parsed = {name.rpartition(".")[2] for name in values.record if "Namespace" in values.named}
-    flags, settings = named_arguments(words, parsed), dict(named_settings(names))
-    values = replace(values, packages=(*named_packages(names),))
+    flags, settings = named_arguments(statements), named_settings(statements, imports)
+    values = replace(values, packages=(*named_packages(imports),))
     if flags is None and not settings:
         return values
     data = DataFiles(secrets := Secrets(), _Pickler)
@@ -308,9 +299,15 @@ def restore(module: Module, texts: Texts, variables: Mapping[str, Any]) -> None:
     """Set those of some variables again that a new import has changed from these texts."""
     changed = changed_names(texts, texts_of(module)) if variables else []
     for name, value in variables.items():
-        if _has_part(name, changed) and not isinstance(value, FunctionType):
+        if _has_part(name, changed) or is_tool(value):  # a text doesn't show a parser's defaults
             with suppress(KeyError, AttributeError):  # its module or its class is gone
-                _swap(sys.modules[module.name], name, value)
+                _swap(sys.modules[module.name], name, _defined_anew(value))
+
+
+def _defined_anew(value: Any) -> Any:
+    if type(value) is FunctionType and is_importable(value):
+        return reduce(getattr, value.__qualname__.split("."), sys.modules[value.__module__])
+    return value
 
 
 def _is_secret(text: str) -> bool:

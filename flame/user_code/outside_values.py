@@ -1,12 +1,13 @@
 """What a user's code takes from outside its modules: arguments, libraries' settings and packages.
 
-Only what the counted code names counts (`counted_code`), so a flag for the plots costs no run.
+Only what a run's code names counts (`counted_code.reached_code`), so a flag for the plots costs no
+run. All count if the text doesn't show which it reads.
 """
 
 import re
 import sys
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
 from contextlib import ExitStack, suppress
 from functools import cache
 from importlib import import_module, metadata
@@ -16,54 +17,54 @@ from flame.user_code.digest_exclusions import TOOLS
 from flame.user_code.module_search import SCRIPTS, is_users
 
 ARGV = "sys.argv"
-PARSES, ANY_WORD = "<parses>", "<any word>"
-"""The names of a function that parses arguments, and of code that may read any word of them."""
-_READING_ALL = {"vars", "getattr", "__dict__"}
-WITH_SETTINGS = ("wandb.", "absl.")
+_PARSES = re.compile(
+    r"(?s)\b(def|lambda)\b.*\b(argv|from_cli|tyro\.cli|docopt|parse_(known_)?(intermixed_)?args)"
+)
+"""What an import parses is among the values, so this finds only functions."""
+_READS_ALL = re.compile(r"\b(vars|getattr|__dict__|argv|dest)\b")
+_FLAME = re.compile(r"(^|[/\\])flame(\.exe|[/\\]__main__\.py)?$")
+"""This program accepts only its own flags, such as `--resume`."""
+_KEY = r"\b(?!=)(?:(?:\.|\[')(\w+))?"
 _SETTINGS = {
-    "wandb.config": re.compile(r"wandb\b.*?\.[cC]onfig\b\.?([^.]*)"),
-    "absl.FLAGS": re.compile(r"absl\b.*?\.(?:FLAGS|FlagValues)\b\.?([^.]*)"),
+    "wandb.config": re.compile(rf"\b[cC]onfig{_KEY}"),
+    "absl.FLAGS": re.compile(rf"\b(?:FLAGS|FlagValues|FlagHolder){_KEY}"),
 }
-"""Each finds the key that a name reads, such as `mu` in `wandb.run.config.mu`."""
+"""Each finds the key that a text reads, such as `mu` in `wandb.run.config.mu`."""
+_USUAL_NAME = re.compile(r"(?m)^ *(config|FLAGS) = [\w.]+$")
 
 
-def named_arguments(words: set[str], parsed: Collection[str]) -> dict[str, str] | None:
-    """Return the words after each flag that the code may read; None if it parses no arguments.
-
-    words: they have `--rate` for a flag that is read as `rate`, and `-r!` for any other.
-    parsed: the names of the values, if a module holds parsed arguments. Those count as values.
-    """
-    if PARSES not in words:
+def named_arguments(statements: Collection[str]) -> dict[str, str] | None:
+    """Return the words after each flag that the code may read; None if it parses no arguments."""
+    if not any(map(_PARSES.search, statements)):
         return None
-    flag, given = "", defaultdict[str, list[str]](list)
-    for word in sys.argv[1:]:
+    flag, given, text = "", defaultdict[str, list[str]](list), "\n".join(statements)
+    for word in () if _FLAME.search(sys.argv[0]) else sys.argv[1:]:
         is_flag = re.match(r"--?[^\W\d]", word)
         flag, _, value = word.partition("=") if is_flag else (flag, "", word)
         given[flag].append(value)
-    declared = [word.rstrip("!") for word in words if word.startswith("-")]
+    if "_ih" in vars(sys.modules["__main__"]):  # it names the file of a notebook's kernel
+        given.pop("-f", None)
 
     def counts(flag: str, key: str) -> bool:
-        if flag in words:
-            is_read = key in words or words & {ANY_WORD, *_READING_ALL}
-            return bool(is_read) and key not in parsed
-        # argparse takes `--rat` for `--rate`, `-r3` for `-r 3`, and may take `--no-rate`.
-        is_alike = flag and any(
-            it.startswith(flag) or flag.replace("--no-", "--").startswith(it) for it in declared
-        )
-        return not parsed and bool(is_alike or ANY_WORD in words or not declared)
+        """Only a flag that the code declares by itself is known to be unread."""
+        is_declared = re.search(rf"add_argument\('{re.escape(flag)}'(?!, ['*]|.*\*\*)", text)
+        is_named = re.search(rf"(?<!'--)\b{re.escape(key)}\b", text) or _READS_ALL.search(text)
+        return bool(is_named or not (is_declared and flag.startswith("--")))
 
     keys = {flag: flag.lstrip("-").replace("-", "_") for flag in given}
     counted = (flag for flag in given if counts(flag, keys[flag]))
     return {f"{ARGV}.{keys[it]}".rstrip("."): " ".join(given[it]).strip() for it in counted}
 
 
-def named_settings(names: Collection[str]) -> Iterator[tuple[str, Any]]:
-    """Yield the settings that these whole names read. All count if a name isn't of just one."""
+def named_settings(statements: Collection[str], imports: Collection[str]) -> dict[str, Any]:
+    """Return the settings of libraries that the code may read."""
+    text, found = "\n".join(statements), dict[str, Any]()
     for library, pattern in _SETTINGS.items():
-        if keys := {found[1] for name in names if (found := pattern.match(name))}:
-            settings, keys = _settings_of(library), keys - {"="}
-            read = sorted(keys if keys and keys <= settings.keys() else settings)
-            yield from ((f"{library}.{key}", settings[key]) for key in read)
+        if re.search(rf"\b{library.partition('.')[0]}\b", " ".join([text, *imports])):
+            keys, settings = {*pattern.findall(_USUAL_NAME.sub("", text))}, _settings_of(library)
+            read = sorted(keys if keys <= settings.keys() else settings)
+            found |= {f"{library}.{key}": settings[key] for key in read}
+    return found
 
 
 def _settings_of(library: str) -> Mapping[str, Any]:

@@ -44,8 +44,13 @@ _SOURCES: dict[str, str] = {}
 
 def note_sources(modules: Modules) -> None:
     """Read these modules, the script or the notebook's cells, and the modules that these import."""
-    for name, module in {**memoized(note_sources, _script_and_imports), **modules}.items():
+    for name, module in {**script_and_imports(), **modules}.items():
         _SOURCES[name] = module.source.decode("latin-1")
+
+
+def script_and_imports() -> dict[str, Module]:
+    """The source of `__main__` is empty if it isn't known, as under `python -c`."""
+    return memoized(note_sources, _script_and_imports)
 
 
 def _script_and_imports() -> dict[str, Module]:

@@ -175,7 +175,8 @@ def _read_cells(folder: Path, entry: dict[str, Any], project: str) -> PickledCla
 def _values_as_json(code: Code) -> bytes:
     if not (code.values and (code.values.texts or code.values.counted)):
         return b""
-    return _VALUES.dump_json(code.values, exclude={"secrets", "process"}, exclude_defaults=True)
+    unstored = {"secrets", "process", "held"}
+    return _VALUES.dump_json(code.values, exclude=unstored, exclude_defaults=True)
 
 
 def _read_values(file: Path) -> ModuleValues | None:

@@ -23,7 +23,7 @@ from flame.system import import_snapshot
 from flame.user_code.module_search import plain_tree
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
-PLAIN_DECORATOR = re.compile(
+_PLAIN_DECORATOR = re.compile(
     r"(\w+\.)*(staticmethod|classmethod|(cached_)?property|setter|(lru_)?cache|contextmanager"
     r"|abstractmethod|override|no_grad|inference_mode)(\(.*\))?"
 )
@@ -128,10 +128,14 @@ def _described(function: Function) -> tuple[str, tuple[str, ...]]:
     return ascii(plain_tree(bare.visit(function))), (*bare.strings,)
 
 
-class Unannotated(ast.NodeTransformer):
-    """Removes docstrings and annotations, but for those that a class or a decorator may read."""
+class _Bare(ast.NodeTransformer):
+    """Removes docstrings and annotations, but for those that a class or a decorator may read.
+
+    It also moves strings into `strings`.
+    """
 
     def __init__(self) -> None:
+        self.strings: list[str] = []
         self._is_in_class = self._is_decorated = False
 
     def visit(self, node: ast.AST) -> ast.AST | None:
@@ -145,7 +149,7 @@ class Unannotated(ast.NodeTransformer):
                 self._is_in_class = True
             case ast.FunctionDef() | ast.AsyncFunctionDef():
                 decorators = map(ast.unparse, getattr(node, "decorator_list", ()))
-                self._is_decorated = not all(map(PLAIN_DECORATOR.fullmatch, decorators))
+                self._is_decorated = not all(map(_PLAIN_DECORATOR.fullmatch, decorators))
                 self._is_in_class = False
                 node.returns = node.returns if self._is_decorated else None
             case ast.arg() if not self._is_decorated:
@@ -153,14 +157,6 @@ class Unannotated(ast.NodeTransformer):
         found: ast.AST = super().visit(node)
         self._is_in_class, self._is_decorated = outer
         return found
-
-
-class _Bare(Unannotated):
-    """Also moves strings into `strings`."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.strings: list[str] = []
 
     def visit_Constant(self, node: ast.Constant) -> ast.AST:
         if not isinstance(node.value, str):

@@ -55,8 +55,6 @@ from flame.user_code.syntax_trees import syntax_of
 
 type Known = dict[int, tuple[Any, bytes]]
 LOCAL = "<locals>"
-ANY = "*"
-"""The name of code that may use any definition of the user's modules (`counted_code`)."""
 _ATOMS = (type(None), bool, int, float, complex, str, type(...))
 BOOKKEEPING = ("_abc_impl", "model_config", "model_fields", "model_computed_fields")
 _DISPLAYS = (

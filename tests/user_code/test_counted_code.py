@@ -3,6 +3,7 @@
 import logging
 import re
 import sys
+import warnings
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -11,100 +12,106 @@ import pytest
 import flame as library
 from flame.cli import consoles
 from flame.store.rundir import RunDir
-from flame.user_code.counted_code import PlugInCode, counted_code
+from flame.user_code.counted_code import reached_code, unused_functions
 from flame.user_code.module_search import Module
 from flame.user_code.outside_values import named_arguments, named_packages, named_settings
 from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of, script
 
 
-def counted(fit, utils):
+def modules(fit, utils):
     texts = {"mine": f"import sys, utils\nclass Mine:\n def fit(self): {fit}", "utils": utils}
-    modules = {name: Module(name, Path(f"{name}.py"), it.encode()) for name, it in texts.items()}
-    return counted_code(PlugInCode((*modules,)), modules, ["Mine"])
+    return {name: Module(name, Path(f"{name}.py"), it.encode()) for name, it in texts.items()}
+
+
+def reached(fit, utils):
+    return reached_code(modules(fit, utils), [])
 
 
 @pytest.mark.parametrize(
-    ("fit", "utils", "counts"),
+    ("main", "fit", "utils", "counts"),
     [
-        ("utils.f()", "def f(): ...\ndef draw(): return 1", False),
-        ("utils.A", "A = 0\nSEEDS = [1, {'a': -3}]", False),
-        ("...", "class B(nn.Module):\n width = 1\n @property\n def f(self): ...", False),
-        ("...", "def draw(): return 1\nif __name__ == '__main__': draw()", False),
-        ("self.eval(); vars(self); getattr(nn, self.name)", "A = 1", False),
-        ("utils.f()", "def f(): return g()\ndef g(): return A\nA = 1", True),
-        ("utils.b()", "from utils import a as b\ndef a(): return 1", True),
-        ("load('utils:f')", "def f(): return 1", True),
-        ("...", "def f(): return 1\nTABLE = dict(f=f)", True),
-        ("...", "@register\ndef f(): return 1", True),
-        ("...", "def f(done=patch(1)): ...", True),
-        ("...", "class B:\n done = patch(1)", True),
-        ("...", "class B(metaclass=M):\n width = 1", True),
-        ("...", "class B(A):\n n = 1\nclass A:\n def __init_subclass__(cls): ...", True),
-        ("...", "def __getattr__(name): return 1", True),
-        ("getattr(utils, self.name)", "A = 1", True),
-        ("utils.__dict__[self.name]", "A = 1", True),
-        ("sys.modules[self.name]", "A = 1", True),
-        ("hydra.utils.instantiate(self.config)", "class B:\n width = 1", True),
-        ("utils.f()", "def f(): return globals()[name]\nA = 1", True),
-        ("utils.f()", "def f(): return eval(name)\nA = 1", True),
-        ("getattr(utils.same, self.name)", "import utils as same\nA = 1", True),
+        ("pass", "...", "def draw(ax, size=(3, -1)): ...", False),
+        ("pass", "self.eval(); vars(self); getattr(nn, self.name)", "def draw(): ...", False),
+        ("import utils\nutils.draw()", "...", "def draw(): ...", True),
+        ("import utils\ngetattr(utils, name)()", "...", "def draw(): ...", True),
+        ("import helpers", "...", "def draw(): ...", True),
+        (None, "...", "def draw(): ...", True),
+        ("pass", "utils.f()", "def f(): return draw()\ndef draw(): ...", True),
+        ("pass", "load('utils:draw')", "def draw(): ...", True),
+        ("pass", "...", "@register\ndef draw(): ...", True),
+        ("pass", "...", "def draw(done=patch(1)): ...", True),
+        ("pass", "getattr(utils, self.name)", "def draw(): ...", True),
+        ("pass", "utils.__dict__[self.name]", "def draw(): ...", True),
+        ("pass", "sys.modules[self.name]", "def draw(): ...", True),
+        ("pass", "hydra.utils.instantiate(self.config)", "def draw(): ...", True),
+        ("pass", "utils.f()", "def f(): return globals()[name]\ndef draw(): ...", True),
+        ("pass", "utils.f()", "def f(): return eval(name)\ndef draw(): ...", True),
     ],
 )
-def test_a_definition_counts_unless_nothing_can_use_it(fit, utils, counts):
-    assert (counted(fit, utils).digest != counted(fit, utils.replace("1", "2")).digest) == counts
+def test_a_function_counts_unless_nothing_can_call_it(kernel, main, fit, utils, counts):
+    Path("helpers.py").write_text("import utils\ndef set_up(): utils.draw()")
+    Path("script.py").write_text(main or "")
+    kernel()("__file__ = 'script.py'" if main else "")
+    assert ("utils.draw" not in unused_functions(modules(fit, utils), "")) == counts
 
 
 @pytest.mark.parametrize(
     ("declared", "fit", "named"),
     [
-        ("'--out'", "utils.parse().mu", ["mu"]),
-        ("'--out'", "utils.parse().out", ["out"]),
-        ("'--out'", "Net(**vars(utils.parse()))", ["mu", "out"]),
-        ("'--out', dest='to'", "utils.parse().to", ["out"]),
-        ("'--to', '--out'", "utils.parse().to", ["out"]),
-        ("'--output'", "utils.parse().output", ["out"]),
+        ("'--out'", "utils.parse().mu", ["mu", "f"]),
+        ("'--out'", "utils.parse().out", ["out", "f"]),
+        ("'--out'", "Net(**vars(utils.parse()))", ["mu", "out", "f"]),
+        ("'--out', dest='to'", "utils.parse().to", ["mu", "out", "f"]),
+        ("'--to', '--out'", "utils.parse().to", ["out", "f"]),
+        ("'--out', '--to'", "utils.parse().to", ["out", "f"]),
+        ("'--output'", "utils.parse().output", ["out", "f"]),
+        ("'--to'", "utils.parse().mu", ["mu", "out", "f"]),  # the script may declare it
         ("'--out'", "sys.argv[2]", ["mu", "out", "f"]),
+        ("'--out'", "OmegaConf.from_cli()", ["mu", "out", "f"]),
         ("'--out'", "...", None),
     ],
 )
 def test_a_flag_counts_unless_it_is_known_to_be_unread(monkeypatch, declared, fit, named):
-    monkeypatch.setattr(sys, "argv", ["study.py", "--mu", "-1", "--out=a", "-f", "kernel.json"])
-    words = counted(
-        fit,
-        f"def parse(): p.add_argument('--mu'); p.add_argument({declared}); return p.parse_args()",
-    ).words
-    values = {"mu": "-1", "out": "a", "f": "kernel.json"}
-    assert named_arguments(words, ()) == (named and {f"sys.argv.{it}": values[it] for it in named})
+    monkeypatch.setattr(sys, "argv", ["study.py", "--mu", "-1", "--out=a", "-f", "b"])
+    parse = f"def parse(): p.add_argument('--mu'); p.add_argument({declared}); p.parse_args()"
+    values = {"mu": "-1", "out": "a", "f": "b"}
+    flags = named_arguments(reached(fit, parse)[0])
+    assert flags == (named and {f"sys.argv.{it}": values[it] for it in named})
+
+
+@pytest.mark.parametrize("words", [["bin/flame", "run", "--resume"], ["kernel.py", "-f", "1.json"]])
+def test_the_flags_of_flame_and_of_a_kernel_are_not_the_users(monkeypatch, kernel, words):
+    monkeypatch.setattr(sys, "argv", words)
+    kernel()("_ih = []")
+    assert named_arguments(reached("parser.parse_known_args()", "")[0]) == {}
 
 
 def test_only_packages_that_flame_does_not_require_count():
     utils = "import tqdm, torch, yaml, json, simpy, pytest\nfrom hypothesis import given as g\n"
-    found = counted("utils.f()", utils + "def f(): tqdm.a, torch.a, yaml.a, json.a, simpy.a, g()")
-    assert named_packages(found.imported - {"utils.f"}) == ["hypothesis", "simpy"]
+    found = reached("f()", utils + "def f(): tqdm.a, torch.a, yaml.a, json.a, simpy.a, g()")
+    assert named_packages(found[1]) == ["hypothesis", "simpy"]
+
+
+class Config(dict):
+    __module__ = "wandb.sdk"
 
 
 @pytest.mark.parametrize(
-    ("read", "keys"),
-    [("wandb.config.mu", ["mu"]), ("c['mu']", ["mu"]), ("dict(c)", ["mu", "out"]), ("wandb.a", [])],
+    ("start", "read", "keys"),
+    [
+        ("", "wandb.config.mu", ["mu"]),
+        ("config = wandb.config", "config['mu']", ["mu"]),
+        ("run = wandb.run", "run.config.mu", ["mu"]),
+        ("from wandb import config as c", "c.mu", ["mu", "out"]),
+        ("", "dict(wandb.config)", ["mu", "out"]),
+        ("", "wandb.log", []),
+    ],
 )
-def test_a_trackers_settings_count_by_their_names(monkeypatch, read, keys):
-    class StandIn:
-        Config, config = dict, dict(mu=1, out="a")  # noqa: C408
-
-    monkeypatch.setitem(sys.modules, "wandb", StandIn)
-    found = counted("utils.f()", f"import wandb\nfrom wandb import config as c\ndef f(): {read}")
-    assert [*dict(named_settings(found.imported))] == [f"wandb.config.{key}" for key in keys]
-
-
-def test_another_name_for_a_trackers_settings_reads_none(monkeypatch):
-    class Config(dict):
-        __module__ = "wandb.sdk"
-
-    config = Config(mu=1, out="a")
-    monkeypatch.setitem(sys.modules, "wandb", SimpleNamespace(Config=Config, config=config))
-    monkeypatch.setitem(sys.modules, "utils", SimpleNamespace(c=config))
-    found = counted("utils.c.mu", "import wandb\nc = wandb.config")
-    assert dict(named_settings(found.imported)) == {"wandb.config.mu": 1}
+def test_a_trackers_settings_count_by_their_names(monkeypatch, start, read, keys):
+    stand_in = SimpleNamespace(Config=Config, config=Config(mu=1, out="a"))
+    monkeypatch.setitem(sys.modules, "wandb", stand_in)
+    found = reached("utils.f()", f"import wandb\n{start}\ndef f(): {read}")
+    assert [*named_settings(*found)] == [f"wandb.config.{key}" for key in keys]
 
 
 METHOD = """
@@ -119,9 +126,9 @@ class Scaled(flame.FedAvg):
 """
 UTILS = """
 import argparse
-TITLE = "First"
+TITLE = "Loss"
 def rate(): return 0.1 * 2
-def draw(ax, size=3): ax.set_title(TITLE)
+def draw(ax, size=3): ax.set_title("First" + TITLE)
 def parse():
     parser = argparse.ArgumentParser()
     parser.add_argument("--rate", type=float)
@@ -131,9 +138,10 @@ def parse():
 
 
 @pytest.fixture
-def run(project, monkeypatch):
-    def run(seed=1, rounds=3, runs="runs"):
+def run(project, kernel, monkeypatch):
+    def run(seed=1, rounds=3, runs="runs", start=""):
         forget_modules(project)
+        script(kernel, f"__file__ = 'script.py'\n{start}")
         settings = SETTINGS | {"stop": {"rounds": rounds}, "method": "method:Scaled"}
         condition = library.Condition(task="task:Mine", seed=seed, **settings)
         return library.run(condition, runs=runs, resume=True).path
@@ -159,7 +167,7 @@ def test_unused_edits_cost_no_run_and_leave_one_row(run, flame):
     assert flame("export", "curve", "runs", "--out", "curves").exit_code == 0
     edit("utils.py", '"First"', '"Second"')
     edit("utils.py", "size=3", "size=4")
-    edit("models.py", "def net", "class Wide(nn.Linear):\n    width = 3\ndef net")
+    edit("models.py", "def net", "def wide(width=3): ...\ndef net")
     assert rows() == ([1], [])
     assert flame("export", "curve", str(run(2)), "--out", "curves").exit_code == 0
     assert rows() == rows("curves") == ([2], [])
@@ -167,17 +175,42 @@ def test_unused_edits_cost_no_run_and_leave_one_row(run, flame):
 
 
 @pytest.mark.slow
-def test_an_edit_of_one_class_leaves_the_other_of_its_module_its_row(run, project):
-    def run_both(seed):
-        forget_modules(project)
-        methods = [{"method": f"method:{name}"} for name in ("Scaled", "Other")]
-        library.experiment(methods, seeds=[seed], task="task:Mine", **SETTINGS)
+@pytest.mark.parametrize(
+    ("helper", "rate"),
+    [
+        ("PARSER.set_defaults(rate=0.1)", "utils.PARSER.parse_args([]).rate"),
+        ("os.RATE = 0.1", "os.RATE"),
+        ("random.seed(0.1); os.RATE = random.random()", "os.RATE"),
+    ],
+    ids=["parser", "library", "generator"],
+)
+def test_a_function_that_only_the_script_calls_counts(run, monkeypatch, helper, rate):
+    monkeypatch.setattr("os.RATE", 0, raising=False)
+    utils = "import argparse, os, random\nPARSER = argparse.ArgumentParser()\n"
+    Path("utils.py").write_text(f"{utils}def set_up(): {helper}")
+    Path("method.py").write_text(METHOD % rate)
+    first = run(start=(start := "import utils\nutils.set_up()"))
+    edit("utils.py", "0.1", "0.25")
+    assert model_of(run(start=start)) != model_of(first)
 
-    Path("method.py").write_text(METHOD % 0.1 + (METHOD % 0.2).replace("Scaled", "Other"))
-    run_both(1)
-    edit("method.py", "0.2", "0.3")
-    run_both(2)
-    assert sorted(rows()[0]) == [1, 1, 2]
+
+@pytest.mark.slow
+def test_a_trackers_settings_count_inside_a_modules_value(run, monkeypatch):
+    class Settings:
+        __module__, __slots__ = "wandb.sdk", ()
+
+        def items(self):
+            return [("mu", mu)]
+
+    Settings.__name__ = "Config"
+    monkeypatch.setitem(sys.modules, "wandb", SimpleNamespace(Config=Settings, config=Settings()))
+    Path("utils.py").write_text("HELD = {}")
+    Path("method.py").write_text(METHOD % "utils.HELD['all'].items()[0][1]")
+    mu, start = 0.1, "import utils, wandb\nutils.HELD['all'] = wandb.config"
+    first = run(start=start)
+    mu = 0.3
+    with pytest.warns(match=r"`wandb.config.mu` \(0.1 and 0.3\)"):
+        assert model_of(run(start=start)) != model_of(first)
 
 
 @pytest.mark.slow
@@ -211,7 +244,6 @@ def test_all_counts_if_a_value_reaches_a_module(project, kernel, value, rate):
     assert model_of(run(0.25)) != model_of(first)
 
 
-@pytest.mark.warns("you have edited `utils.py`")
 def test_a_mark_keeps_runs_for_good_and_covers_no_later_edit(run, monkeypatch, capsys):
     first = run()
     edit("utils.py", "0.1 * 2", "2 * 0.1")
@@ -226,11 +258,58 @@ def test_a_mark_keeps_runs_for_good_and_covers_no_later_edit(run, monkeypatch, c
     edit("utils.py", '"First"', '"Second"')
     run(2)
     assert (run(), rows()) == (first, ([2], []))
-    assert RunDir(longer := run(rounds=4)).verdict.commits == 4
+    with pytest.warns(match="you have edited `utils.py`, but the run uses its own copy"):
+        assert RunDir(longer := run(rounds=4)).verdict.commits == 4
     assert run(rounds=4) == longer
     edit("utils.py", "2 * 0.1", "3 * 0.1")
     monkeypatch.setenv("FLAME_KEEP", mark)
     assert run() != first
+
+
+def vouch(run, monkeypatch, capsys):
+    """Stop the run that an edit begins, and give the mark that flame has printed."""
+    monkeypatch.setenv("INTERRUPT", "1")
+    run()
+    monkeypatch.setenv("FLAME_KEEP", mark_in(said := capsys.readouterr().err))
+    return said
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "read",
+    ["open('rate1.txt').read()", "open(f'rate{1}.txt').read()", "os.environ['RATE']"],
+)
+def test_a_mark_covers_no_later_change_of_what_its_edit_reads(run, monkeypatch, capsys, read):
+    def write(text):
+        Path("rate1.txt").write_text(text)
+        monkeypatch.setenv("RATE", text)
+
+    first = run()
+    write("0.2")
+    edit("method.py", "utils.rate()", f"float({read})")
+    vouch(run, monkeypatch, capsys)
+    assert run() == run() == first
+    write("0.3")
+    with pytest.warns(match="other contents of"):
+        assert model_of(run()) != model_of(first)
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::UserWarning")
+def test_no_mark_keeps_a_run_whose_first_weights_cannot_be_compared(run, monkeypatch, capsys):
+    edit("task.py", "return net(8)", "Path('saved').write_text('')\n        return net(8)")
+    first = run()
+    assert run() == first
+    edit("task.py", "net(8)", "net(9)")
+    vouch(run, monkeypatch, capsys)
+    assert model_of(run()) == model_of(run(runs="fresh")) != model_of(first)
+
+
+@pytest.mark.slow
+def test_a_changed_constant_is_named_once(run, monkeypatch, capsys):
+    run()
+    edit("utils.py", '"Loss"', '"Error"')
+    assert vouch(run, monkeypatch, capsys).count("utils.TITLE") == 1
 
 
 @pytest.mark.slow
@@ -389,7 +468,28 @@ def test_a_value_that_the_script_sets_survives_a_second_import(run, kernel):
     forget_modules(Path.cwd())
     edit("utils.py", "0.3", "0.1")
     script(kernel, "__file__ = 'script.py'\nimport utils\nutils.RATE = 0.3")
-    for old, new in [("First", "First"), ("size=3", "size=3, more=()")]:
+    for old, new in [("First", "First"), ("First", "Second")]:
         edit("utils.py", old, new)
-        settings = SETTINGS | {"stop": {"rounds": 3}, "method": "method:Scaled"}
-        assert model_of(library.run(library.Condition(task="task:Mine", **settings)).path) == right
+        assert model_of_this_script() == right
+
+
+def model_of_this_script():
+    settings = SETTINGS | {"stop": {"rounds": 3}, "method": "method:Scaled"}
+    return model_of(library.run(library.Condition(task="task:Mine", **settings)).path)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("given", ["utils.other", "lambda: 0.3"])
+def test_a_function_that_the_script_sets_survives_a_second_import(run, kernel, given):
+    Path("config.py").write_text("WIDTH = 1")
+    edit("utils.py", "TITLE =", "import config\ndef other(): return 0.3\nTITLE =")
+    Path("method.py").write_text(METHOD % 0.3)
+    right = model_of(run(runs="fresh"))
+    Path("method.py").write_text(METHOD % "utils.rate()")
+    forget_modules(Path.cwd())
+    script(kernel, f"__file__ = 'script.py'\nimport utils\nutils.rate = {given}")
+    for width in (1, 2):
+        Path("config.py").write_text(f"WIDTH = {width}")
+        with warnings.catch_warnings():
+            warnings.filterwarnings("ignore", ".*has changed `config.WIDTH`")
+            assert model_of_this_script() == right

@@ -1,4 +1,4 @@
-"""Annotations in a module, and a folder that is named after the clock, cost no run."""
+"""An unused function in a module, and a folder that is named after the clock, cost no run."""
 
 from pathlib import Path
 
@@ -6,35 +6,11 @@ import pytest
 
 import flame as library
 from flame.store.rundir import RunDir
-from flame.user_code.annotation_changes import reannotated
-from flame.user_code.module_search import Module
 from flame.user_code.output_variables import _output_places
-from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of
-
-
-@pytest.mark.parametrize(
-    ("before", "after", "is_same"),
-    [
-        ("def f(x): return x", "def f(x: int) -> 'int':\n 'Doc.'\n return x", True),
-        ("A = 1\ndef f(): b = 2", "A: int = 1\ndef f(): b: int = 2", True),
-        ("def f(x): ...", "from torch import Tensor\ndef f(x: Tensor): ...", True),
-        ("class A:\n @property\n def f(s): ...", "class A:\n @property\n def f(s) -> A: ...", True),
-        ("def f(x): return 1", "def f(x: int): return 2", False),
-        ("def f(x): ...", "from torch import Tensor\ndef f(x): ...", False),
-        ("class A:\n x = 1", "class A:\n x: int = 1", False),
-        ("class A:\n x: int = 1", "class A:\n x: float = 1", False),
-        ("def f():\n class A:\n  if 1: x = 1", "def f():\n class A:\n  if 1: x: int = 1", False),
-        ("@f.register\ndef g(x: int): ...", "@f.register\ndef g(x: str): ...", False),
-        ("def f(x: int): ...\ng = jit.script(f)", "def f(x): ...\ng = jit.script(f)", False),
-        ("def f(x: A): ...\nget_type_hints(f)", "def f(x: B): ...\nget_type_hints(f)", False),
-    ],
-)
-def test_only_annotations_that_nothing_reads_are_harmless(before, after, is_same):
-    versions = ({"a": Module("a", Path("a.py"), text.encode())} for text in (before, after))
-    assert bool(reannotated(*versions)) == is_same
-
+from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of, script
 
 SCRIPT = """
+__file__ = "script.py"
 import flame, task
 class Scripted(task.Mine): ...
 """
@@ -42,10 +18,11 @@ class Scripted(task.Mine): ...
 
 @pytest.mark.slow_except("module")
 @pytest.mark.parametrize("place", ["module", "script"])
-def test_runs_from_before_an_annotation_are_kept_and_go_on(project, kernel, monkeypatch, place):
+def test_runs_from_before_a_new_function_are_kept_and_go_on(project, kernel, monkeypatch, place):
     def run(seed, rounds=5, runs="runs"):
         forget_modules(project)
-        task = "task:Mine" if place == "module" else kernel()(SCRIPT).Scripted()
+        main = script(kernel, SCRIPT)
+        task = "task:Mine" if place == "module" else main.Scripted()
         settings = SETTINGS | {"stop": {"rounds": rounds}, "method": "method:Late"}
         condition = library.Condition(task=task, seed=seed, **settings)
         return library.run(condition, runs=runs, resume=True).path
@@ -54,7 +31,7 @@ def test_runs_from_before_an_annotation_are_kept_and_go_on(project, kernel, monk
     first = run(1)
     monkeypatch.setenv("INTERRUPT", "1")
     cut = run(2)
-    edit("models.py", "def net(width):", "def net(width: int) -> nn.Module:")
+    edit("models.py", "def net(width):", "def sketch(): ...\ndef net(width):")
     assert (run(1), run(2)) == (first, cut)
     assert RunDir(cut).code.edited_files() == []
     run(3)

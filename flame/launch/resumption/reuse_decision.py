@@ -27,7 +27,7 @@ from flame.launch.preflight.data_comparison import differences_in_data
 from flame.launch.preflight.preparation import PreparedRun, prepare, with_scripts_precision
 from flame.launch.preflight.trial.runner import until_a_write
 from flame.launch.resumption.continuation_rules import other_precision
-from flame.launch.resumption.run_changes import change_since
+from flame.launch.resumption.run_changes import change_since, with_named_inputs
 from flame.launch.resumption.run_request import RunRequest, StoredRuns
 from flame.policies.aggregate import DpMean
 from flame.runtime.storage.checkpoint import NAME as CHECKPOINT
@@ -60,6 +60,7 @@ UNTRUSTED = (
     f" `flame replay RUN --trust-code`; {LASTING_STATE}"
 )
 UNCHECKED = "counts, but its data can't be checked"
+UNCOMPARED = "may have had other first weights, which can't be compared while `model` saves a file"
 REFUSED = "was made with a mistake that flame now refuses"
 SPENT_TWICE = "epsilon doesn't add up both runs, unless you go on with `start_from`"
 KEEP = "FLAME_KEEP"
@@ -220,8 +221,11 @@ def judge(
     if precision and offer.action != "keep":
         return Decision.to_replace(run, precision, is_unexpected=True)
     found, fault = _other_inputs(run, request, open_task) if open_task else (Differences(), "")
+    fault = "" if fault == UNCOMPARED and not change.why else fault
     if found.inputs or fault:
-        return Decision.to_replace(run, fault or f"had {found}", is_unexpected=True)
+        return Decision.to_replace(
+            run, f"had {found}" if found.inputs else fault, is_unexpected=True
+        )
     if offer.action != "keep" and _needs_trust(run):
         return Decision.to_replace(run, UNTRUSTED, is_unexpected=True)
     if offer.action == "keep" and open_task and lacks_last_score(run):
@@ -234,7 +238,8 @@ def judge(
             if score_last_model(run.path, prepared, is_kept=True):
                 return Decision.to_replace(run, "had a last model with NaN outputs")
     if change.version and open_task:
-        add_version(run.path, change.version)
+        version = change.version
+        add_version(run.path, with_named_inputs(version, run, request) if change.why else version)
     accident = accident_of(run) if offer.action == "keep" else None
     accident = accident and f"{accident}; delete its folder to make it again"
     return replace(
@@ -284,7 +289,7 @@ def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> tupl
         try:
             with open_task(request) as prepared:
                 if not prepared.open_sparingly():
-                    return differences_in_data(prepared.condition, before), ""
+                    return differences_in_data(prepared.condition, before), UNCOMPARED
                 found = compare(before, prepared.origin_beside(before))
                 other = REFUSED if is_outdated and prepared.mistakes else ""
         except (ConfigError, TelemetryError) as error:

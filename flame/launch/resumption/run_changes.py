@@ -3,7 +3,7 @@
 A mark is a digest of what each changed thing was and is. So it fits no later edit.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -11,17 +11,18 @@ from flame.launch.resumption.run_request import RunRequest, same_sources
 from flame.policies.plugins import outside
 from flame.store.files.kept_versions import KeptVersion, kept_versions
 from flame.store.identity import other_packages
-from flame.store.provenance import Origin, counted_origin, origin_of_code
+from flame.store.provenance import Origin, counted_origin
 from flame.store.rundir import RunDir
 from flame.store.variable_differences import changed_values, other_values, uncompared_values
-from flame.user_code.annotation_changes import have_one_code, ignored_by
 from flame.user_code.code_copy import Code, digest_of
-from flame.user_code.counted_code import edited_definitions
-from flame.user_code.inputs.changed_inputs import InputChanges, InputsNow
+from flame.user_code.counted_code import WORD, edited_definitions, have_one_code, ignored_by
+from flame.user_code.inputs.cached_inputs import named_in
+from flame.user_code.inputs.changed_inputs import InputChanges, InputsNow, homes_of
 from flame.user_code.inputs.record import Record
 from flame.user_code.inputs.recorder import ignored_names
 from flame.user_code.module_search import short_digest
-from flame.user_code.module_values import named
+from flame.user_code.module_values import OUTSIDE, named
+from flame.user_code.outside_values import ARGV
 from flame.user_code.secrets import IGNORES
 from flame.user_code.value_texts import DECLARED, IGNORED
 
@@ -48,10 +49,25 @@ def change_since(
     run: RunDir, record: Record | None, request: RunRequest, doubts: Mapping[str, str]
 ) -> RunChange:
     """Compare with the closest version of a run. doubts: further reasons, each by its digest."""
-    first = counted_origin(run, record)
+    first, then, given = (
+        counted_origin(run, record),
+        run.code and run.code.values,
+        request.code.values,
+    )
+    if (
+        given
+        and OUTSIDE in given.texts
+        and given.arguments is not None
+        and not (then and then.counted)
+    ):
+        # Up to 0.15, a run has at most its whole command line.
+        flags = {name: text for name, text in given.record.items() if name.startswith(ARGV)}
+        first = replace(first, values={**(first.values or {}), **flags})
+        if not then or then.arguments != given.arguments:
+            doubts = {**doubts, ascii(given.arguments): "isn't known to have had these arguments"}
     sources = first.sources or {each.type: each.source for each in outside(run.condition)}
     versions = [KeptVersion(replace(first, sources=sources)), *kept_versions(run.path)]
-    now = origin_of_code(request.code, is_whole=not first.counted)
+    now = request.origin if first.counted else replace(request.origin, counted={})
     is_same_code = request.fingerprint == run.run_fp
     listed = ignored_by(run.code.modules) if not is_same_code and run.code else set()
     if gone := listed and listed - {*ignored_names()}:
@@ -67,12 +83,12 @@ def change_since(
         new = {digest: why for digest, why in doubts.items() if digest not in had.doubts}
         of_script = other_values(before, now, of_script=True) if code else None
         values = [*filter(None, [of_script, other_values(before, now)]), *read.findings]
-        found = [*_edits(run, request.code, now, bool(of_script))] if code else []
+        changed = changed_values(before, now)
+        found = [*_edits(run, request.code, now, changed, bool(of_script))] if code else []
         packages = other_packages(before, now)
         found += filter(None, [packages, f"no record of {named(unknown)}" if unknown else ""])
         reasons = [f"had {' and '.join(found + values)}"] if found or values else []
         why = " and ".join([*reasons, *new.values()]) + (f"; {IF_HARMLESS}" if values else "")
-        changed = changed_values(before, now)
         states = code, changed, read.digests, packages, unknown, [*new]
         is_noted = had is versions[-1] and not why and (is_copy or before.sources == now.sources)
         today = KeptVersion(now, {**had.inputs, **read.digests}, [*had.doubts, *new])
@@ -86,6 +102,14 @@ def change_since(
         )
 
     return min(map(since, reversed(versions)), key=lambda each: each.changes)
+
+
+def with_named_inputs(version: KeptVersion, run: RunDir, request: RunRequest) -> KeptVersion:
+    """Add the files and variables that only the edited code names, and so no record has."""
+    folders = homes_of(request.code, request.runs).values()
+    old, new = (named_in(code.texts, folders) for code in (run.code or Code(), request.code))
+    named = {key: digest for key, digest in new.items() if key not in old}
+    return replace(version, inputs={**version.inputs, **named})
 
 
 def _other_code(
@@ -118,26 +142,32 @@ def _no_longer_ignored(before: Origin, now: Origin) -> list[str]:
     return [name for name in unknown if (now.values or {}).get(name) not in _UNSEEN]
 
 
-def _edits(run: RunDir, code: Code, now: Origin, has_other_values: bool) -> Iterator[str]:
-    """Name the files and their definitions. has_other_values: the script's variables differ."""
+def _edits(
+    run: RunDir, code: Code, now: Origin, changed: Collection[str], has_other_values: bool
+) -> Iterator[str]:
+    """Name the files and their definitions, but for the `changed` values, which are named anyway.
+
+    has_other_values: the script's variables differ.
+    """
     stored, places = run.code or Code(), list[str]()
-    unused = tuple(f"{it}." for it in code.values.unused) if code.values and now.counted else ()
+    left_out = {*changed, *(code.values.unused if code.values and now.counted else ())}
     for name, module in code.modules.items():
         old = stored.modules.get(name, replace(module, source=b""))
-        names = [f"{name}.{it}" for it in edited_definitions([old.source], [module.source])]
-        names = [it.rstrip(".") for it in names if not f"{it}.".startswith(unused)]
+        edited = (f"{name}.{it}" for it in edited_definitions([old.source], [module.source]))
+        names = [it.rstrip(".") for it in edited if it not in left_out]
         places += [f"`{module.file}`{_listed(names, name)}"] if names else []
     if (
         stored.cells
         and code.cells
         and not all(_has_script(stored, code, it) for it in code.sources)
     ):
-        words = {word for each in code.plug_ins.values() for word in each.script.words}
+        words = WORD.findall(" ".join(each.text for each in code.plug_ins.values()))
         names = edited_definitions(stored.cells.texts.values(), code.cells.texts.values())
         names = [it for it in names if it and it.partition(".")[0] in words]
+        names = [it for it in names if not (has_other_values and it in code.script_values)]
         is_cause = names or (not has_other_values and stored.modules.keys() == code.modules.keys())
         places += [f"the script{_listed(names)}"] if is_cause else []
-    if places or not has_other_values:
+    if places or not (has_other_values or changed):
         yield f"other code in {' and '.join(places) or 'its classes'}"
 
 

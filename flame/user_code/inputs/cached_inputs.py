@@ -5,9 +5,11 @@ filled, and a file that it holds open, are known only by the names in the module
 """
 
 import os
+import re
 import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
+from glob import escape, glob
 from inspect import unwrap
 from pathlib import Path, PurePath
 from types import FunctionType
@@ -15,6 +17,7 @@ from typing import Any
 
 import psutil
 
+from flame.user_code.counted_code import quoted_in
 from flame.user_code.inputs.record import COMPILED_FORMATS, Input, is_users_file, look_at
 from flame.user_code.inputs.recorder import READ_BY
 from flame.user_code.module_search import Modules
@@ -62,14 +65,29 @@ def _named_by(function: FunctionType) -> Iterator[Input]:
     values = [each for code in codes for each in code.co_consts] + [*(function.__defaults__ or ())]
     values += [function.__globals__.get(name) for name in sorted(names)]
     texts = [str(each) for each in values if type(each) is str or isinstance(each, PurePath)]
-    folders = ["", os.path.dirname(function.__code__.co_filename), *filter(os.path.isdir, texts)]
-    for text in texts:
-        if text.isupper() and text.isidentifier() and names & {"environ", "getenv"}:
+    folder = os.path.dirname(function.__code__.co_filename)
+    yield from _among(texts, [folder], with_variables=bool(names & {"environ", "getenv"}))
+
+
+def named_in(sources: Iterable[str | bytes], folders: Iterable[str]) -> dict[str, str]:
+    """Return the digests of the files and variables that some code has in quotes, by their keys."""
+    texts = [text for source in sources for text in quoted_in(source)]
+    return {it.key: it.digest for it in _among(texts, folders, with_variables=True, how="read")}
+
+
+def _among(
+    texts: list[str], folders: Iterable[str], *, with_variables: bool, how: str = "named"
+) -> Iterator[Input]:
+    folders = {"", *folders, *filter(os.path.isdir, texts)}
+    for text in (it for it in texts if re.fullmatch(r"[^\0\n]*\w[^\0\n]*", it)):
+        if with_variables and text.isupper() and text.isidentifier():
             yield look_at("read", f"${text}")
-        files = (os.path.join(folder, text) for folder in folders)
-        yield from (
-            look_at("named", it) for it in files if os.path.isfile(it) and is_users_file(it)
+        files = (
+            it
+            for folder in folders
+            for it in glob(os.path.join(escape(folder), text.replace("[", "[[]")))
         )
+        yield from (look_at(how, it) for it in files if os.path.isfile(it) and is_users_file(it))
 
 
 def _held_open(modules: Modules) -> Iterator[Input]:

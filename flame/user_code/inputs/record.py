@@ -32,7 +32,7 @@ NAME, OF_PROCESSES = "inputs.jsonl", "inputs-*.jsonl"
 MISSING, FOLDER, THERE, KEY, UNSTEADY = "missing", "folder", "there", "key", "unsteady"
 """What stands for a digest. `UNSTEADY`: somebody else has changed it during the run."""
 CALLED = "called"
-"""How a run has used a function or a class that no counted code names."""
+"""How a run has used a function that no code names."""
 MAY_NAME_FOLDERS, NO_FOLDER = ("TEMP", "TMP", "SCRATCH"), "!"
 """Variables of a job that may be settings too, and what then ends their digests."""
 COMPILED_FORMATS = (".safetensors", ".parquet", ".arrow", ".h5", ".hdf5", ".onnx", ".pt", ".pth")
@@ -92,6 +92,9 @@ class Record(NamedTuple):
             it._replace(digest=digests[it.key], is_settled=False) if it.key in digests else it
             for it in self.inputs
         ]
+        for key in digests.keys() - {it.key for it in inputs}:  # only a vouched edit names it
+            how, _, name = key.partition(" ")
+            inputs.append(Input(how, name, digests[key]))
         return self._replace(inputs=inputs)
 
     def write(self, run: Path) -> None:

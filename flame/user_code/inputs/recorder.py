@@ -34,7 +34,7 @@ Key = tuple[str, str, bool]
 READ_BY: dict[Key, tuple[Input, list[CodeType]]] = {}
 """The last state in which this process has read each input, and the user's functions that did."""
 UNUSED: list[Collection[str]] = [()]
-"""For each running copy of code, innermost last, the definitions that its digest leaves out."""
+"""For each running copy of code, innermost last, the functions that its digest leaves out."""
 
 
 class Handover(NamedTuple):
