@@ -15,7 +15,6 @@ from hypothesis.extra.numpy import arrays
 
 from flame.core.tensor import LARGE, Tensor
 from flame.vectors import (
-    BLOCK,
     adopted,
     array,
     from_bfloat16,
@@ -23,7 +22,6 @@ from flame.vectors import (
     norm,
     ordered_sum,
     same_bytes,
-    sparse_blocks,
     tensor,
     to_bfloat16,
     vector,
@@ -182,15 +180,3 @@ def test_bytes_tell_the_zeros_apart_and_not_the_nans():
     values = np.array([0.0, np.nan, 1.0], np.float32)
     assert same_bytes(values, values.copy())
     assert not same_bytes(values, np.array([-0.0, np.nan, 1.0], np.float32))
-
-
-@pytest.mark.parametrize("rates", [[1.0, 0.3, 2.0], [-1.0, -0.5, 0.0], [1.0, np.inf, 1.0]])
-@pytest.mark.parametrize("share", [0, 0.02])
-def test_the_mean_of_sparse_vectors_has_the_bits_of_the_dense_sum(rates, share):
-    draws, shape = np.random.default_rng(0), (3, 20 * BLOCK + 1)
-    rows = draws.standard_normal(shape, np.float32) * (draws.random(shape) < share)  # also -0
-    rows[1, 7] = np.nan if share else 0
-    assert (sparse_blocks([*rows], rates) is None) == (np.inf in rates)
-    with np.errstate(invalid="ignore"):
-        total = sum(rate * row.astype(np.float64) for rate, row in zip(rates, rows, strict=True))
-        assert same_bytes(weighted_mean([*rows], rates), (total / 3).astype(np.float32))

@@ -19,7 +19,6 @@ from flame.launch.preflight.preparation import PreparedRun
 from flame.launch.preflight.trial.work_counts import form_counter
 from flame.launch.progress_ui import Ui, warn_of_run
 from flame.roles.server import ServerRole
-from flame.runtime.background_digests import LateDigests, gains_by_late_digests
 from flame.runtime.compute.executor_lookup import executor_class
 from flame.runtime.compute.executors import Executor
 from flame.runtime.compute.learner import Learner
@@ -32,7 +31,7 @@ from flame.runtime.latency import latency_of
 from flame.runtime.resource_meter import Meter
 from flame.runtime.run_assembly import Roles
 from flame.runtime.simulation import Simulation, SimulationState
-from flame.runtime.storage.checkpoint import Checkpoint, keeper
+from flame.runtime.storage.checkpoint import Checkpoint, Checkpoints
 from flame.runtime.storage.client_models import ClientModelFiles
 from flame.runtime.storage.memory_spill import SPILLED, Spill
 from flame.runtime.storage.run_files import (
@@ -139,20 +138,20 @@ def _driver(
         from flame.counting.job_audit import Auditor  # imports torch
 
         audit = Auditor(path, learner, roles.server).follow
+    saver = Checkpoints(path, run_files, world, condition.stop.rounds, lambda: watcher.is_stopping)
     return roles.simulation(
         path,
         executor,
         run_files.journal,
         run_files.sink,
         watcher=watcher,
-        keep=keeper(path, run_files, world, condition.stop.rounds, lambda: watcher.is_stopping),
+        keep=saver.keep,
         latency=latency_of(world),
         wire_roundtrip=world.wire == "roundtrip",
         spill=Spill(path),
         models=ClientModelFiles(path, world) if condition.method.has_personal_models else None,
         audit=audit,
         guard=draw_guard(condition),
-        late=LateDigests() if gains_by_late_digests(roles.server) else None,
     )
 
 

@@ -206,20 +206,10 @@ class Liveness:
                 if now > life.suspected:
                     found.append((worker, None, "it has stayed silent"))
             elif now - life.heard > self._grace:
-                found.append(
-                    (
-                        worker,
-                        life.incarnation,
-                        f"no heartbeat for {in_seconds(now - life.heard):.1f} s",
-                    )
-                )
+                why = f"no heartbeat for {in_seconds(now - life.heard):.1f} s"
+                found.append((worker, life.incarnation, why))
             elif life.computing > self._longest:
                 ran, most = in_seconds(life.computing), in_seconds(self._longest)
-                found.append(
-                    (
-                        worker,
-                        life.incarnation,
-                        f"a computation has run for {ran:.0f} s, longer than {most:.0f} s",
-                    )
-                )
+                why = f"a computation has run for {ran:.0f} s, longer than {most:.0f} s"
+                found.append((worker, life.incarnation, why))
         return found

@@ -1,10 +1,8 @@
 """Delays of a simulated run beyond the modelled ones: none, or drawn from measured distributions.
 
-With `NoLatency` messages arrive at once, and results on time. `DrawnLatency` draws a network delay
-for each assignment, half of it each way, and an overrun for each computation.
+With a plain `Latency`, messages arrive at once, and results on time. `DrawnLatency` draws a network
+delay for each assignment, half of it each way, and an overrun for each computation.
 """
-
-from typing import Protocol
 
 from flame.config.latency import Law, draw_ns, read_law
 from flame.config.world import World
@@ -14,38 +12,23 @@ from flame.core.time import in_seconds
 from flame.telemetry.records import Lateness
 
 
-class Latency(Protocol):
-    """Additional delays, in ns."""
+class Latency:
+    """No additional delays. Subclasses return theirs in ns."""
 
     def leg(self, src: str, to: str, msg: Message) -> int:
         """Return the delay of a message."""
-        ...
+        return 0
 
     def beyond(self, node: str, job: int) -> int:
         """Return how long after its `not_before` a computation ends."""
-        ...
-
-    def late(self, now: int, event: Event) -> Lateness | None:
-        """Return how late the update is that the server receives; None if that isn't
-        recorded.
-        """
-        ...
-
-
-class NoLatency:
-    """No additional delays."""
-
-    def leg(self, src: str, to: str, msg: Message) -> int:
-        return 0
-
-    def beyond(self, node: str, job: int) -> int:
         return 0
 
     def late(self, now: int, event: Event) -> Lateness | None:
+        """Return how late the update is that the server receives; None if that isn't recorded."""
         return None
 
 
-class DrawnLatency:
+class DrawnLatency(Latency):
     """Draws delays from measured distributions. draw: number of the sequence of random draws."""
 
     def __init__(self, law: Law, draw: int) -> None:
@@ -67,6 +50,4 @@ class DrawnLatency:
 
 def latency_of(world: World) -> Latency:
     """Return the latency for a world. Raises ConfigError if its file is invalid."""
-    return (
-        NoLatency() if world.latency is None else DrawnLatency(read_law(world.latency), world.draw)
-    )
+    return Latency() if world.latency is None else DrawnLatency(read_law(world.latency), world.draw)

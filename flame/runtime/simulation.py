@@ -20,7 +20,6 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from functools import partial
 from heapq import heappop, heappush
 from random import Random
 from time import perf_counter
@@ -44,11 +43,10 @@ from flame.core.state_machine import IllegalEvent
 from flame.roles.client import ClientRole
 from flame.roles.server import ServerRole
 from flame.runtime import codec
-from flame.runtime.background_digests import LateDigests
 from flame.runtime.compute.executors import Executor, Finished, Ticket, TimedTicket
 from flame.runtime.driver_records import add_location, comm_record
 from flame.runtime.idle_client_weights import HeldWeights
-from flame.runtime.latency import Latency, NoLatency
+from flame.runtime.latency import Latency
 from flame.runtime.storage.client_models import ClientModelFiles
 from flame.runtime.storage.journal import Journal, NoJournal
 from flame.runtime.storage.memory_spill import SMALLEST, Spill
@@ -135,7 +133,6 @@ class Simulation:
     ties: shuffles the events of the same time.
     spill: moves clients' states to disk if RAM has no room for them.
     audit: is called with each computation when it begins, and again with its result.
-    late: hashes new models in a thread. The journal and the records are then written later.
     """
 
     def __init__(
@@ -155,28 +152,17 @@ class Simulation:
         models: ClientModelFiles | None = None,
         audit: Callable[[int, Request, Result | None], None] | None = None,
         guard: Iterator[None] | None = None,
-        late: LateDigests | None = None,
     ) -> None:
         self._server, self._clients = server, clients
         self._executor = executor
-        self._journal = journal
-        self._sink, self._late = sink, late
-        self._append: Callable[..., None] = journal.append
-        self._record: Callable[..., None] = self._to_sink
-        if late is not None:
-            self._append, self._record = (
-                partial(late.write, each) for each in (journal.append, self._to_sink)
-            )
+        self._journal, self._sink = journal, sink
         self._watcher = watcher
         self._keep, self._audit, self._guard = keep, audit, guard
         self._spill, self.models = spill or Spill(), models
         is_large = server.model.weights["theta"].nbytes >= SMALLEST
         self._held = HeldWeights(server.condition, clients) if is_large else None
-        self._wire_roundtrip, self._ties, self._latency = (
-            wire_roundtrip,
-            ties,
-            latency or NoLatency(),
-        )
+        self._wire_roundtrip, self._ties = wire_roundtrip, ties
+        self._latency = latency or Latency()
         self._heap: list[tuple[int, float, int, str, Event | Computation]] = []
         self._soon: deque[tuple[str, Event | Computation]] = deque()
         self._cancelled: set[TimerKey] = set()
@@ -206,12 +192,9 @@ class Simulation:
         else:
             self.resume(kept)
         clock, begun = ProcessorClock(), perf_counter()
-        try:
-            with _rare_gc():
-                while self.advance():
-                    pass
-        finally:
-            self._catch_up()
+        with _rare_gc():
+            while self.advance():
+                pass
         own_s, awake = perf_counter() - begun - self._awaited_s, clock.lap()
         wall = perf_counter() - self._started
         if self._ended is None:
@@ -251,7 +234,6 @@ class Simulation:
 
     def state(self) -> SimulationState:
         """Return the current state. It is no copy, so store it before the next event."""
-        self._catch_up()  # a checkpoint notes the lengths of the files, so they must be complete
         elapsed = perf_counter() - self._started
         return SimulationState(
             self._server,
@@ -263,10 +245,6 @@ class Simulation:
             self._now,
             elapsed,
         )
-
-    def _catch_up(self) -> None:
-        if self._late is not None:
-            self._late.finish()
 
     def _handle(self, node: str, entry: Event | Computation) -> None:
         if self._cancelled and isinstance(entry, TimerFired) and entry.key in self._cancelled:
@@ -291,17 +269,13 @@ class Simulation:
         if guard := self._guard if node == SERVER else None:
             next(guard, None)
         try:
-            if self._late is not None and node == SERVER:
-                effects = self._late.step(self._server, self._now, event)
-            else:
-                effects = machine.step(self._now, event)
+            effects = machine.step(self._now, event)
         except IllegalEvent as error:
-            self._catch_up()
             self._journal.append(node, self._now, event, (), None)
             raise add_location(error, node, self._journal.seq - 1, self._now, "virtual") from None
         if guard:
             next(guard, None)
-        self._append(node, self._now, event, machine.released, effects)
+        self._journal.append(node, self._now, event, machine.released, effects)
         for effect in self._encode_messages(node, effects) if self._wire_roundtrip else effects:
             ON_EFFECT[type(effect)](self, node, effect)
 
@@ -411,24 +385,15 @@ class Simulation:
     def _write(self, node: str, record: Any) -> None:
         if record.level not in self._levels:
             return
-        kind, measured = type(record), None
-        if kind is AggRound:
-            measured = {"vclock_ns": self._now, "wall_s": perf_counter() - self._started}
-            self._saw(replace(record, **measured))
-        elif kind is AggEval:
-            self._saw(record)
+        if (kind := type(record)) is AggRound:
+            record = replace(record, vclock_ns=self._now, wall_s=perf_counter() - self._started)
         elif kind is TrainerRound:
             record = TrainerRound(*vars(record).values())  # the journal's copy has no measurements
             record.phases = self._finished.phases | self._coded.pop((node, record.id), {})
-        stamp = self._server.inbox.frontier if node == SERVER else None
-        self._record(node, self._now, stamp, record, measured)
-
-    def _to_sink(self, node: str, now: int, stamp: int | None, record: Any, measured: Any) -> None:
-        self._sink.write(node, now, stamp, replace(record, **measured) if measured else record)
-
-    def _saw(self, record: AggRound | AggEval) -> None:
-        if self._watcher is not None:
+        if kind in (AggRound, AggEval) and self._watcher is not None:
             self._watcher.saw(self._now, record)
+        stamp = self._server.inbox.frontier if node == SERVER else None
+        self._sink.write(node, self._now, stamp, record)
 
 
 @contextmanager

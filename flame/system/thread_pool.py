@@ -1,16 +1,16 @@
-"""Threads for work that releases the interpreter lock, as NumPy and the hashes do on long arrays.
+"""Threads for work that releases the interpreter lock, as NumPy does on long arrays.
 
 A process has one thread for each core that it may use. Whoever needs a result that no thread has
-begun computes it. So nobody waits in a queue, and a call may itself use the threads.
+begun computes it. So nobody waits in a queue.
 """
 
 import os
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import copy_context
-from functools import cache, partial
+from functools import cache
 
 from flame.system.cores_and_memory import CORES, usable_cores
 
@@ -48,11 +48,6 @@ class Background[T]:
                 # The context has NumPy's handling of overflows.
                 self._future = _threads(self._process, count).submit(copy_context().run, function)
 
-    @property
-    def has_thread(self) -> bool:
-        """Whether the call runs without being asked for its result."""
-        return self._future is not None
-
     def cancel(self) -> bool:
         """Keep the threads from beginning the call. Returns whether none has."""
         return self._future is None or self._process != os.getpid() or self._future.cancel()
@@ -63,15 +58,3 @@ class Background[T]:
             return self._function()
         assert self._future is not None
         return self._future.result()
-
-
-def parallel_map[A, T](function: Callable[[A], T], items: Iterable[A]) -> list[T]:
-    """Return `function` of each item, in their order."""
-    calls = [Background(partial(function, item)) for item in items]
-    try:
-        # The threads begin at the front, so the caller takes its share from the back.
-        own = {call: call.result() for call in reversed(calls) if call.cancel()}
-        return [own[call] if call in own else call.result() for call in calls]
-    finally:
-        for call in calls:
-            call.cancel()

@@ -1,4 +1,4 @@
-"""The loops of `vector_loops`. Each covers a span of the vectors, without the interpreter lock.
+"""The sums of `flame.vectors` for long vectors of float32, in one pass.
 
 They do the operations of NumPy in NumPy's order. Without `fastmath`, numba neither reorders a sum
 nor fuses it with a product, so the bits are equal.
@@ -18,7 +18,7 @@ from flame.tensors.numba_cache import compiled
 
 Array = NDArray[Any]
 Terms = tuple[Array, Array, Array, float]
-"""The fields of a `vector_loops.Sum`, with addresses in place of its vectors."""
+"""The fields of a `vectors.Sum`, with addresses in place of its vectors."""
 TERMS = "Tuple((f8[::1], uintp[::1], f8[::1], f8))"
 
 TILE = 256
@@ -69,11 +69,11 @@ def _fill(tile: Array, terms: Terms, at: int, size: int) -> None:
             tile[i] /= divisor
 
 
-def _store(results: tuple[Array, ...], sums: tuple[Terms, ...], start: int, stop: int) -> None:
+def _store(results: tuple[Array, ...], sums: tuple[Terms, ...]) -> None:
     tile = np.empty(TILE)
-    for at in range(start, stop, TILE):
+    for at in range(0, len(results[0]), TILE):
         for each in range(len(sums)):
-            part = results[each][at : min(at + TILE, stop)]
+            part = results[each][at : at + TILE]
             _fill(tile, sums[each], at, len(part))
             for i in range(len(part)):
                 part[i] = tile[i]
@@ -110,13 +110,13 @@ def _squares_of_leaf(values: Array, size: int) -> float:
     return total
 
 
-def _squares(one: Terms, other: Terms, is_norm: bool, start: int, stop: int) -> float:
+def _squares(one: Terms, other: Terms, is_norm: bool, length: int) -> float:
     """Sum the squares of `one - other` pairwise; with `is_norm`, those of the vector in `one`.
 
     A stack holds the open spans, since numba's cache isn't safe for functions that recurse.
     """
     gap, tile = np.empty(LEAF), np.empty(LEAF)
-    stops, first_halves, depth, at = np.full(64, stop), np.empty(64), 0, start
+    stops, first_halves, depth, at = np.full(64, length), np.empty(64), 0, 0
     while True:
         while stops[depth] - at > LEAF:
             stops[depth + 1] = at + (stops[depth] - at) // 16 * 8
@@ -141,6 +141,6 @@ def _squares(one: Terms, other: Terms, is_norm: bool, start: int, stop: int) -> 
 
 _STORED = ("f4", 1), ("f8", 2), ("f8", 3)
 store = compiled(
-    _store, [f"void(UniTuple({t}[::1], {n}), UniTuple({TERMS}, {n}), i8, i8)" for t, n in _STORED]
+    _store, [f"void(UniTuple({t}[::1], {n}), UniTuple({TERMS}, {n}))" for t, n in _STORED]
 )
-squares = compiled(_squares, f"f8({TERMS}, {TERMS}, b1, i8, i8)")
+squares = compiled(_squares, f"f8({TERMS}, {TERMS}, b1, i8)")

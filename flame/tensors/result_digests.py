@@ -10,7 +10,6 @@ from blake3 import blake3
 from xxhash import xxh3_128
 
 from flame.core.tensor import Tensor
-from flame.system.thread_pool import Background
 
 RESULT_MARK, BLAKE3_MARK = "xx", "r"
 """Begin the digests. Their lengths differ, by which `Tensor` tells the kinds apart."""
@@ -25,17 +24,8 @@ class ResultTensor(Tensor):
     """
 
     is_finite = False
-    _hashing: Background[str] | None = None
-
-    def begin_digest(self) -> None:
-        """Hash it in a thread."""
-        same = ResultTensor(self.dtype, self.shape, self.data)
-        self._hashing = Background(lambda: same.digest)
 
     def _hash(self, head: bytes) -> str:
-        hashing, self._hashing = self._hashing, None
-        if hashing is not None:
-            return hashing.result()
         hasher = xxh3_128(head)
         hasher.update(self.data)
         return RESULT_MARK + hasher.hexdigest()

@@ -9,7 +9,7 @@ import flame
 from flame.launch.progress_ui import Ui
 from flame.launch.run import RunJob
 from flame.runtime.storage import checkpoint
-from flame.runtime.storage.checkpoint import Checkpoint, keeper
+from flame.runtime.storage.checkpoint import Checkpoint, Checkpoints
 
 
 @pytest.mark.parametrize(
@@ -26,7 +26,7 @@ def test_time_decides(round_s, write_s, versions, tmp_path, monkeypatch):
     spent, written = [], []
     monkeypatch.setattr(checkpoint, "perf_counter", lambda: sum(spent))
     monkeypatch.setattr(Checkpoint, "write", lambda self, run: spent.append(write_s))
-    keep = keeper(tmp_path, Mock(), flame.World())
+    keep = Checkpoints(tmp_path, Mock(), flame.World()).keep
     for version in range(60):
         written += [version] * keep(version, Mock())
         spent.append(round_s)

@@ -16,11 +16,10 @@ from flame.vectors import tensor
 @pytest.fixture(autouse=True)
 def with_threads(monkeypatch):
     monkeypatch.setattr(thread_pool, "_count", lambda process: 3)
-    for module in (random_directions, probe_prefetch):
-        monkeypatch.setattr(module, "MANY_DRAWS", 1)
+    monkeypatch.setattr(probe_prefetch, "MANY_DRAWS", 1)
 
 
-def test_threads_draw_the_values_of_numpy():
+def test_probes_are_the_values_of_numpy():
     def generator(index):
         return np.random.Generator(np.random.Philox(key=7, counter=[0, 0, 0, index]))
 
@@ -34,10 +33,8 @@ def test_threads_draw_the_values_of_numpy():
         assert np.array_equal(random_directions.directions(7, 5, 1001, name), values)
 
 
-def test_threads_draw_the_same_quantiles(monkeypatch):
+def test_a_single_probe_has_the_same_quantiles():
     right = random_directions.directions(7, 5, 1001, "gaussian16")
-    monkeypatch.setattr("flame.tensors.vector_loops.SHORTEST", 100)
-    assert np.array_equal(random_directions.directions(7, 5, 1001, "gaussian16"), right)
     assert np.array_equal(random_directions.direction(7, 3, 1001, "gaussian16"), right[3])
 
 

@@ -1,13 +1,14 @@
 import subprocess
 import sys
+from threading import Event
 
 import numpy as np
 import pytest
 
 from flame.system import thread_pool
 from flame.system.processes import CAN_FORK
-from flame.system.thread_pool import parallel_map
-from tests.waiting import COMMAND_S
+from flame.system.thread_pool import Background
+from tests.waiting import COMMAND_S, EVENT_S
 
 
 @pytest.fixture(autouse=True)
@@ -15,19 +16,21 @@ def with_threads(monkeypatch):
     monkeypatch.setattr(thread_pool, "_count", lambda process: 3)
 
 
-def test_calls_may_use_the_threads_themselves_and_keep_their_order():
-    found = parallel_map(lambda row: parallel_map(lambda n: 10 * row + n, range(10)), range(20))
-    assert found == np.arange(200).reshape(20, 10).tolist()
+def in_a_thread(function):
+    begun = Event()
+    call = Background(lambda: (begun.set(), function())[1])
+    assert begun.wait(EVENT_S)
+    return call.result()
 
 
 def test_a_failure_reaches_the_caller():
     with pytest.raises(ZeroDivisionError):
-        parallel_map(lambda n: 1 / n, range(50))
+        in_a_thread(lambda: 1 / 0)
 
 
 def test_threads_treat_overflows_as_their_caller_does():
     with np.errstate(over="ignore"):
-        assert parallel_map(lambda n: np.geterr()["over"], range(200)) == ["ignore"] * 200
+        assert in_a_thread(lambda: np.geterr()["over"]) == "ignore"
 
 
 START = """
@@ -41,7 +44,7 @@ parent = os.getpid()
 call = threads.Background(lambda: os.getpid() != parent or (begun.set(), go.wait()))
 begun.wait()
 if not os.fork():
-    print(call.result(), threads.parallel_map(abs, [-1, -2]), flush=True)
+    print(call.result(), threads.Background(lambda: [1, 2]).result(), flush=True)
     os._exit(0)
 os.wait()
 go.set()
@@ -49,7 +52,7 @@ go.set()
 AFTER_THE_MAIN_THREAD = """
 def late():
     threading.main_thread().join()
-    print(True, threads.parallel_map(abs, [-1, -2]))
+    print(True, threads.Background(lambda: [1, 2]).result())
 threading.Thread(target=late).start()
 """
 
@@ -65,7 +68,7 @@ def test_a_caller_that_flushes_denormals_computes_alone():
     if not torch.set_flush_denormal(True):
         pytest.skip("this processor can't")
     try:
-        assert not thread_pool.Background(int).has_thread
+        assert Background(int)._future is None
     finally:
         torch.set_flush_denormal(False)
-    assert thread_pool.Background(int).has_thread
+    assert Background(int)._future is not None

@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 import flame
-from flame.runtime.storage.checkpoint import keeper
+from flame.runtime.storage.checkpoint import Checkpoints
 from flame.system import time_limits
 from flame.system.time_limits import Ceilings
 from tests.waiting import COMMAND_S
@@ -40,7 +40,7 @@ def test_a_child_counts_also_after_its_end(monkeypatch):
 def test_a_simulation_ends_at_its_cpu_time_and_can_go_on(tmp_path, monkeypatch):
     # Each look at the clock takes a CPU second, and no checkpoint saves the rounds that were made.
     seconds = count()
-    monkeypatch.setattr("flame.launch.simulation.keeper", lambda *given: keeper(*given[:-1]))
+    monkeypatch.setattr("flame.launch.simulation.Checkpoints", lambda *own: Checkpoints(*own[:-1]))
     monkeypatch.setattr(time_limits, "LOOK_S", 0)
     monkeypatch.setattr(Ceilings, "_cpu_so_far", lambda self: next(seconds))
     condition = flame.Condition(baseline="fedavg", stop={"rounds": 10**6, "cpu_s": 300})

@@ -11,8 +11,7 @@ PROGRAM = """
 import sys
 import numpy as np
 from flame.tensors.client_draws import MANY, derive_by_number
-from flame.tensors.vector_loops import LONG
-from flame.vectors import norm
+from flame.vectors import LONG, norm
 
 short, long = np.ones(LONG - 1, "f4"), np.ones(1 << 22, "f4")
 for _ in range(1000):

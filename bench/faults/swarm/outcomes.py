@@ -17,7 +17,7 @@ from flame.launch.preflight.checks.condition_and_world import check_possible
 from flame.launch.preflight.preparation import prepare
 from flame.launch.preflight.trial.work_counts import form_counter
 from flame.runtime.compute.executors import Inline
-from flame.runtime.latency import NoLatency
+from flame.runtime.latency import Latency
 from flame.runtime.run_assembly import Roles
 from flame.runtime.simulation import Simulation
 from flame.runtime.storage.journal import NoJournal
@@ -63,7 +63,7 @@ class RunHistory:
         return None
 
 
-class Jitter(NoLatency):
+class Jitter(Latency):
     """Delays messages and results by up to half a second, as a busy machine would."""
 
     def leg(self, src: str, to: str, msg: Any) -> int:
@@ -73,7 +73,7 @@ class Jitter(NoLatency):
         return derive(0, "work", node, job) % (SECOND // 2)
 
 
-def run_in_memory(condition: Condition, latency: NoLatency | None = None) -> RunHistory:
+def run_in_memory(condition: Condition, latency: Latency | None = None) -> RunHistory:
     """Simulate with the machines and the driver of any run, but without the cost of a folder."""
     records = []
 

@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 import traceback
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from multiprocessing import current_process
@@ -38,7 +39,7 @@ from flame.roles.server import ServerRole
 from flame.runtime.compute.executors import ComputeThread
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import count_labels, open_learner
-from flame.runtime.storage.checkpoint import Checkpoint, keeper
+from flame.runtime.storage.checkpoint import Checkpoint, Checkpoints
 from flame.runtime.storage.client_models import ClientModelFiles
 from flame.runtime.storage.memory_spill import SPILLED
 from flame.runtime.storage.run_files import open_books, presence, verdict_of, write_verdict
@@ -69,18 +70,8 @@ def server_main(spec: ProcessSpec, pipe: PipeEnd) -> None:
         # same ones, so the server checks for all.
         if lost := lost_values():
             raise lost
-        condition = spec.condition
-        cache, device = spec.world.prefix_cache, spec.seat(SERVER).device
-        work = read_work(spec.run, is_counted=condition.counts_work)
-        learner = open_learner(
-            condition,
-            prefix_cache=cache,
-            device=device,
-            hosted=(),
-            matmul_precision=spec.world.matmul_precision,
-            shared=spec.run / SPILLED,
-            work=work,
-        )
+        condition, learner = spec.condition, _open_learner(spec, SERVER, ())
+        work = learner.facts.work
         count_labels(learner)
         facts = replace(learner.facts, refuted_saving=read_refuted_saving(spec.run))
         kept = Checkpoint.read(spec.run) if spec.lives else None
@@ -98,7 +89,7 @@ def server_main(spec: ProcessSpec, pipe: PipeEnd) -> None:
         server = snapshot.server if snapshot else ServerRole(condition, facts, spec.world.level)
         incarnation = str(1 + spec.lives)
         mine = presence(SERVER, incarnation, Profile(SERVER, 0), facts, spec.code)
-        keep = keeper(spec.run, run_files, spec.world, condition.stop.rounds)
+        keep = Checkpoints(spec.run, run_files, spec.world, condition.stop.rounds).keep
         prune = Memories(spec.run).prune if condition.remembers else None
         is_personal = condition.method.has_personal_models
         models = ClientModelFiles(spec.run, spec.world) if is_personal else None
@@ -144,6 +135,18 @@ def server_main(spec: ProcessSpec, pipe: PipeEnd) -> None:
         child.wait_for_finish()
         transport.clear()
         transport.close()
+
+
+def _open_learner(spec: ProcessSpec, name: str, nodes: Sequence[str]) -> Learner:
+    return open_learner(
+        spec.condition,
+        prefix_cache=spec.world.prefix_cache,
+        device=spec.seat(name).device,
+        hosted=nodes,
+        matmul_precision=spec.world.matmul_precision,
+        shared=spec.run / SPILLED,
+        work=read_work(spec.run, is_counted=spec.condition.counts_work),
+    )
 
 
 def _with_all_data(spec: ProcessSpec, work: CountedWork | None) -> Learner:
@@ -194,15 +197,7 @@ def _invitations(
 def worker_main(spec: ProcessSpec, name: str, life: int, nodes: list[str], pipe: PipeEnd) -> None:
     """Run a worker's process, which hosts the clients that `nodes` names."""
     with _Child(spec, name, pipe) as child, heard_by(child.report):
-        learner = open_learner(
-            spec.condition,
-            prefix_cache=spec.world.prefix_cache,
-            device=spec.seat(name).device,
-            hosted=nodes,
-            matmul_precision=spec.world.matmul_precision,
-            shared=spec.run / SPILLED,
-            work=read_work(spec.run, is_counted=spec.condition.counts_work),
-        )
+        learner = _open_learner(spec, name, nodes)
         stop = serve(spec, name, life, nodes, learner, child.mailbox, child.report)
         if stop.verdict == "CRASH":
             child.report(Crashed(name, stop.reason))
@@ -260,9 +255,7 @@ class _Child:
         """Wait until the launcher says that all workers have exited, for at most FINISH_WAIT."""
         if self._orphaned:
             return
-        patience = Timer(FINISH_WAIT, lambda: self.mailbox.put(Orphaned()))
-        patience.daemon = True
-        patience.start()
+        _after(FINISH_WAIT, lambda: self.mailbox.put(Orphaned()))
         while not isinstance(self.mailbox.get(), Finish | Orphaned):
             pass
 
@@ -273,9 +266,7 @@ class _Child:
         except EOFError, OSError:
             self._orphaned = True
             self.mailbox.put(Orphaned())
-            last = Timer(LAST_SECONDS, lambda: os._exit(3))
-            last.daemon = True
-            last.start()
+            _after(LAST_SECONDS, lambda: os._exit(3))
 
     def _redirect(self) -> None:
         path = self._spec.run / "logs" / f"{self._name}.log"
@@ -288,3 +279,9 @@ class _Child:
             os.fdopen(stream, "w", 1, "utf-8", "backslashreplace", closefd=False)
             for stream in (1, 2)
         )
+
+
+def _after(seconds: float, call: Callable[[], None]) -> None:
+    timer = Timer(seconds, call)
+    timer.daemon = True
+    timer.start()

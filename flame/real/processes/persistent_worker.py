@@ -14,10 +14,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from math import inf
-from multiprocessing import get_context, parent_process
+from multiprocessing import get_context
 from pathlib import Path
 from secrets import token_hex
-from threading import Thread
 from time import monotonic
 
 from flame.errors import ConfigError
@@ -35,7 +34,7 @@ from flame.real.transport.invitations import (
 )
 from flame.real.transport.mqtt_link import Raw
 from flame.real.transport.packet_seals import KEY, Unsealed
-from flame.runtime.compute.executors import without_main
+from flame.runtime.compute.executors import end_with_parent, without_main
 from flame.store.rundir import RunName
 from flame.system.flame_source import code_digest
 from flame.system.processes import PipeEnd, fork_by_default
@@ -105,7 +104,8 @@ class OfferedRun:
 def _main(host: Host, call: WorkerCall, key: bytes, pipe: PipeEnd) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # until it has joined; the worker ends it
     fork_by_default()
-    Thread(target=_end_with_worker, daemon=True).start()
+    # At once, so that the broker sends the last will, and the run invites the worker again.
+    end_with_parent(lambda: os._exit(1))
     try:
         work = hand_in if call.wants_records else join
         stop = work(host, call.run, call.slot, key, pipe.send)
@@ -119,13 +119,6 @@ def _main(host: Host, call: WorkerCall, key: bytes, pipe: PipeEnd) -> None:
         traceback.print_exception(error)
         outcome = ServedRun("refused", f"{type(error).__name__}: {error}")
     pipe.send(outcome)
-
-
-def _end_with_worker() -> None:
-    """End at once, so that the broker sends the last will, and the run invites the worker again."""
-    if (parent := parent_process()) is not None:
-        parent.join()
-        os._exit(1)
 
 
 class PersistentWorker:

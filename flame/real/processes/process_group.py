@@ -6,6 +6,7 @@ start within seconds and share its memory. At the end the group gets TERM, and K
 
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from multiprocessing.process import BaseProcess
 from time import monotonic, sleep
@@ -54,10 +55,8 @@ class Child:
 
     def tell(self, order: Any) -> None:
         """Send an order. Nothing happens if the process has ended."""
-        try:
+        with suppress(OSError):
             self.pipe.send(order)
-        except OSError:
-            return
 
 
 def _has_group(pipe: PipeEnd, wait_s: float) -> bool:
@@ -73,7 +72,7 @@ class ProcessGroup:
 
     def __init__(self, spec: ProcessSpec) -> None:
         self._context = fork_server()
-        self._spec = spec
+        self.spec = spec
         # Without fork, the process does all its imports before it can report.
         self._wait_s = FOUND_WAIT_S + (0 if CAN_FORK else spec.condition.limits.ready_wait_s)
         self.children: dict[str, Child] = {}
@@ -84,15 +83,15 @@ class ProcessGroup:
         Raises StartError if the first one doesn't start in time.
         """
         self._start(SERVER, [SERVER], server_main, ())
-        if not self._spec.group:
+        if not self.spec.group:
             self.kill(SERVER)
             raise StartError(
                 f"the server's process didn't start within {self._wait_s:.0f} s, or ended at"
                 " once\nhint: see logs/aggregator.log; this machine may be too busy for a"
                 " real run; try again later"
             )
-        for name, nodes in self._spec.slots().items():
-            if name not in self._spec.remote():
+        for name, nodes in self.spec.slots().items():
+            if name not in self.spec.remote():
                 self._start_worker(name, nodes, 0)
 
     def restart(self, child: Child) -> None:
@@ -101,7 +100,7 @@ class ProcessGroup:
         self._start_worker(child.name, child.nodes, child.respawns + 1)
 
     def _start_worker(self, name: str, nodes: list[str], respawn: int) -> None:
-        life = self._spec.lives + respawn
+        life = self.spec.lives + respawn
         self._start(name, nodes, worker_main, (name, life, nodes))
         self.children[name].life, self.children[name].respawns = life, respawn
 
@@ -109,9 +108,9 @@ class ProcessGroup:
         self, name: str, nodes: list[str], main: Callable[..., None], args: tuple[Any, ...]
     ) -> None:
         mine, theirs = self._context.Pipe()
-        target = _InEnvironment(self._spec.environment, main)
+        target = _InEnvironment(self.spec.environment, main)
         process = self._context.Process(
-            target=target, args=(self._spec, *args, theirs), name=name, daemon=True
+            target=target, args=(self.spec, *args, theirs), name=name, daemon=True
         )
         try:
             with without_main():
@@ -123,26 +122,18 @@ class ProcessGroup:
             ) from error
         theirs.close()
         self.children[name] = Child(name, nodes, process, mine)
-        if self._spec.group == 0 and process.pid is not None and _has_group(mine, self._wait_s):
-            self._spec = replace(self._spec, group=process.pid)
+        if self.spec.group == 0 and process.pid is not None and _has_group(mine, self._wait_s):
+            self.spec = replace(self.spec, group=process.pid)
 
     def remote(self) -> dict[str, list[str]]:
         """Return the workers that are started on other hosts, with their clients."""
         return {
-            name: nodes for name, nodes in self._spec.slots().items() if name in self._spec.remote()
+            name: nodes for name, nodes in self.spec.slots().items() if name in self.spec.remote()
         }
 
     def key(self, worker: str) -> str:
         """Return the text with which a worker on another host proves who it is."""
-        return write_key(worker, self._spec.keys[worker])
-
-    @property
-    def spec(self) -> ProcessSpec:
-        return self._spec
-
-    @property
-    def group(self) -> int:
-        return self._spec.group
+        return write_key(worker, self.spec.keys[worker])
 
     def kill(self, name: str) -> None:
         self.children[name].process.kill()
@@ -160,9 +151,9 @@ class ProcessGroup:
         """End all processes: TERM, then KILL."""
         names = list(self.children)
         for kill in (False, True):
-            if not self.join(names, 0.0) and not is_group_alive(self.group):
+            if not self.join(names, 0.0) and not is_group_alive(self.spec.group):
                 break
-            end_group(self.group, kill=kill)
+            end_group(self.spec.group, kill=kill)
             self.join(names, GRACE_S)
         for child in self.children.values():
             child.pipe.close()
@@ -170,7 +161,7 @@ class ProcessGroup:
 
     def _wait_gone(self) -> None:
         until = monotonic() + GRACE_S
-        while is_group_alive(self.group) and monotonic() < until:
+        while is_group_alive(self.spec.group) and monotonic() < until:
             sleep(0.02)
 
 

@@ -47,7 +47,6 @@ from flame.real.transport.connection_gauge import Arriving
 from flame.real.transport.credentials import ANONYMOUS, Access
 from flame.real.transport.envelope import Envelope, EnvelopeError
 from flame.real.transport.mqtt_link import (
-    BrokerLink,
     Mail,
     MqttLink,
     Raw,
@@ -186,11 +185,11 @@ class MqttTransport:
     keys: Mapping[str, bytes]
     mailbox_put: Callable[[Mail], None]
     limits: Limits
-    link_of: Callable[[Wiring], BrokerLink] = MqttLink
+    link_of: Callable[[Wiring], MqttLink] = MqttLink
     hears: bool = False
     access: Access = ANONYMOUS
     _topics: Topics = field(init=False)
-    _link: BrokerLink = field(init=False)
+    _link: MqttLink = field(init=False)
     _sender: bytes = field(init=False)
     _sequence: int = 0
     _hosts: dict[str, str] = field(init=False)

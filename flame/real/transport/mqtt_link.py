@@ -27,18 +27,15 @@ from contextlib import suppress
 from dataclasses import dataclass
 from queue import Queue
 from time import monotonic_ns
-from typing import Any, Protocol
+from typing import Any
 
 from paho.mqtt.client import (
     Client,
-    ConnectFlags,
-    DisconnectFlags,
     MQTTMessage,
     MQTTMessageInfo,
     MQTTv311,
 )
 from paho.mqtt.enums import CallbackAPIVersion, MQTTErrorCode
-from paho.mqtt.properties import Properties
 from paho.mqtt.reasoncodes import ReasonCode
 
 from flame.core.time import SECOND
@@ -109,49 +106,12 @@ class Wiring:
     access: Access = ANONYMOUS
 
 
-class BrokerLink(Protocol):
-    """A connection to a broker, or a substitute in tests."""
-
-    gauge: Gauge
-
-    def connect(self, timeout_s: float) -> None:
-        """Connect and subscribe.
-
-        Raises TransportError after `timeout_s`.
-        """
-        ...
-
-    def publish(self, topic: str, payloads: Iterable[bytes], retain: bool = False) -> None:
-        """Send payloads in order, at least once each, without waiting. They are read later."""
-        ...
-
-    @property
-    def is_sending(self) -> bool:
-        """Whether published messages still wait for the broker."""
-        ...
-
-    def hint(self, topic: str, payload: bytes) -> bool:
-        """Send at most once, and only if connected. Returns whether it was sent."""
-        ...
-
-    def backlog(self) -> int:
-        """Return the most ns that a packet for this client may have waited at the broker."""
-        ...
-
-    def flush(self, timeout_s: float) -> bool:
-        """Wait until the broker has handled everything. Returns False after `timeout_s`."""
-        ...
-
-    def close(self, timeout_s: float) -> None:
-        """Disconnect without triggering the last will, and make the broker forget this client."""
-        ...
-
-
 class MqttLink:
     """A link on paho-mqtt: MQTT 3.1.1, persistent session, QoS 1."""
 
     def __init__(self, wiring: Wiring) -> None:
-        self._wiring = wiring
+        self._wiring, self._topics = wiring, (*wiring.filters, wiring.echo)
+        self._who, self._at = f"`{wiring.client_id}`", f"{wiring.host}:{wiring.port}"
         self._gate = threading.Condition()
         self._ready = self._was_ready = self._closing = False
         self._refused: str | None = None
@@ -219,18 +179,10 @@ class MqttLink:
                 f"{self._who} can't use the broker at {self._at}: {why}\nhint: {hint}"
             )
 
-    @property
-    def _who(self) -> str:
-        return f"`{self._wiring.client_id}`"
-
-    @property
-    def _at(self) -> str:
-        return f"{self._wiring.host}:{self._wiring.port}"
-
     # --- sending ---
 
     def publish(self, topic: str, payloads: Iterable[bytes], retain: bool = False) -> None:
-        """Send all payloads, in order, with QoS 1, when it is their turn."""
+        """Send payloads in order, at least once each, without waiting. They are read later."""
         self._outbox.put((topic, payloads, retain))
 
     @property
@@ -283,7 +235,10 @@ class MqttLink:
             )
 
     def backlog(self) -> int:
-        """Return the age of the last echo that is back, and send the next. Call it at each beat."""
+        """Return the most ns that a packet for this client may have waited at the broker.
+
+        That is the age of the last echo that is back. Call it at each beat: it sends the next.
+        """
         self.gauge.idle_beats += 1
         (number, sent), now = self._awaited, monotonic_ns()
         if self._echoes_seen >= number:
@@ -306,8 +261,8 @@ class MqttLink:
             return self._echo_seen.wait_for(lambda: self._echoes_seen >= number, timeout_s)
 
     def close(self, timeout_s: float) -> None:
-        """Disconnect, and make the broker forget the session. Ignores errors if the broker is
-        gone.
+        """Disconnect without the last will, and make the broker forget the session. Ignores errors
+        if the broker is gone.
         """
         if self._ready:
             self.flush(timeout_s)
@@ -331,39 +286,20 @@ class MqttLink:
 
     # --- callbacks, run by paho's thread ---
 
-    def _on_connect(
-        self,
-        client: Client,
-        data: Any,
-        flags: ConnectFlags,
-        reason: ReasonCode,
-        properties: Properties | None,
-    ) -> None:
-        if reason.is_failure:
-            self._refuse(f"the connection was refused: {reason}")
+    def _on_connect(self, client: Client, data: Any, flags: Any, code: ReasonCode, *_: Any) -> None:
+        if code.is_failure:
+            self._refuse(f"the connection was refused: {code}")
         else:
-            topics = [(topic, 1) for topic in (*self._wiring.filters, self._wiring.echo)]
+            topics = [(topic, 1) for topic in self._topics]
             self.gauge.sent(client.subscribe(topics)[1] or 0, 0, monotonic_ns())
 
     def _on_publish(self, client: Client, data: Any, mid: int, *reasons: Any) -> None:
         self.gauge.acknowledged(mid, monotonic_ns())
 
-    def _on_subscribe(
-        self,
-        client: Client,
-        data: Any,
-        mid: int,
-        reasons: list[ReasonCode],
-        properties: Properties | None,
-    ) -> None:
+    def _on_subscribe(self, client: Client, data: Any, mid: int, codes: Any, *_: Any) -> None:
         self.gauge.acknowledged(mid, monotonic_ns())
-        refused = [
-            topic
-            for topic, reason in zip(
-                (*self._wiring.filters, self._wiring.echo), reasons, strict=False
-            )
-            if reason.is_failure
-        ]
+        answers = zip(self._topics, codes, strict=False)
+        refused = [topic for topic, code in answers if code.is_failure]
         if refused:
             self._refuse(f"it refused the subscription to {', '.join(refused)}")
             return
@@ -377,14 +313,7 @@ class MqttLink:
             self._refused = why
             self._gate.notify_all()
 
-    def _on_disconnect(
-        self,
-        client: Client,
-        data: Any,
-        flags: DisconnectFlags,
-        reason: ReasonCode,
-        properties: Properties | None,
-    ) -> None:
+    def _on_disconnect(self, client: Client, data: Any, flags: Any, reason: Any, *_: Any) -> None:
         with self._gate:
             was_ready, self._ready = self._ready, False
         if was_ready and not self._closing:

@@ -1,17 +1,13 @@
 """Digests of uploads and of the server's memory, by which two runs compare more than models."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from contextvars import ContextVar
 from typing import Any
 
 import numpy as np
 from blake3 import blake3
 
-from flame.core.tensor import LARGE, Tensor, digest_of
+from flame.core.tensor import LARGE, Tensor
 from flame.tensors.result_digests import BLAKE3_MARK, RESULT_MARK, hashed_like
-
-MODEL_DIGEST = ContextVar("model_digest", default=digest_of)
-"""Gives a record the digest of a model. A driver may add it later (`background_digests`)."""
 
 
 def upload_digest(sent: Mapping[str, Tensor]) -> str:

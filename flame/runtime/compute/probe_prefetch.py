@@ -7,7 +7,6 @@ from itertools import islice
 from flame.core.computations import Request, Work
 from flame.methods.forward_gradient import ForwardGradient
 from flame.methods.forward_gradient.perturb import BestOf, Guided, MeanOf, Single, Split
-from flame.methods.forward_gradient.perturb.random_directions import MANY_DRAWS
 from flame.methods.forward_gradient.perturb.rule import Wide
 from flame.methods.method import Method
 from flame.system.thread_pool import Background, thread_count
@@ -15,6 +14,8 @@ from flame.vectors import Layout, from_bfloat16, vector
 
 JOBS = 2
 """How many jobs have their probes drawn ahead."""
+MANY_DRAWS = 1 << 18
+"""Number of values from which drawing them takes much longer than handing that to a thread."""
 MOST_BYTES = 128 << 20
 """The probes of a job that needs more are drawn only when it begins."""
 

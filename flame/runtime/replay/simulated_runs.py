@@ -22,7 +22,7 @@ from flame.core.time import in_seconds
 from flame.errors import TelemetryError
 from flame.migrations.added_settings import without_added_fields
 from flame.runtime.compute.executors import Finished, OnDemand, Ticket
-from flame.runtime.latency import DrawnLatency, Latency, NoLatency
+from flame.runtime.latency import DrawnLatency, Latency
 from flame.runtime.replay.journal_steps import NOW_LEGAL, Stepped, difference, open_journal
 from flame.runtime.replay.recorded_results import EVENTS, Recorded, RecordedResults
 from flame.runtime.run_assembly import Roles
@@ -44,7 +44,7 @@ def simulated_steps(results: RecordedResults, path: Path) -> Iterator[Stepped]:
     """Simulate again, and yield every step. Raises Divergence at the first difference."""
     run = results.run
     header, facts, recorded = open_journal(results, path)
-    latency: Latency = NoLatency()
+    latency = Latency()
     if header["latency"] is not None:  # its file may be gone
         latency = DrawnLatency(Law.model_validate(header["latency"]), run.world.draw)
     roles = Roles.new(results.condition, run.world, facts)

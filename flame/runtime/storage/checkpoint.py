@@ -275,37 +275,37 @@ def _check_format(file: BinaryIO) -> None:
 
 
 class Checkpoints:
-    """Writes a checkpoint when a run begins, after every `every` commits, and when it is stopped.
+    """Writes a checkpoint when a run begins, after some commits, and when it is stopped.
+
+    Unless its world gives that number of commits, a simulation also follows `EVERY_S` and `SHARE`.
+    A state grows with the clients that have worked, so a fixed number would make a run quadratic.
 
     commits: the run's limit. An extension goes on from the checkpoint before the last round, unless
         it finds all results in the run's files.
-    is_timed: whether `EVERY_S` and `SHARE` apply. A state grows with the clients that have worked,
-        so a fixed number of commits would make a run quadratic.
     is_stopping: tells whether the next step ends the run, as was asked.
-    has_clients: whether the state includes the clients, as that of a simulation does.
     """
 
     def __init__(
         self,
         run: Path,
         run_files: RunFiles,
-        every: int,
+        world: World,
         commits: int | None = None,
-        *,
-        is_timed: bool = False,
         is_stopping: Callable[[], bool] = lambda: False,
-        has_clients: bool = False,
     ) -> None:
-        self._run, self._run_files, self._every = run, run_files, every
-        self._is_timed, self._is_stopping = is_timed, is_stopping
+        self._run, self._run_files, self._is_stopping = run, run_files, is_stopping
+        self._every = EVERY[world.kind] if world.checkpoint is None else world.checkpoint
+        self._has_clients = world.kind == "sim"
+        self._is_timed = world.kind == "sim" and world.checkpoint is None
         self._begun = self._written = self._not_before = perf_counter()
         self._spent_s, self._seen = 0.0, -1
         self._last: int | None = None
-        self._has_clients = has_clients
         self._before_the_end = commits - 1 if commits else None
 
     def keep(self, version: int, state: Callable[[], Any]) -> bool:
         """Write a checkpoint if one is due for this model version. Returns whether it was."""
+        if not self._every:
+            return False
         is_due = self._is_stopping() or (version != self._seen and self._is_due(version))
         self._seen = version
         if version == self._before_the_end:
@@ -338,26 +338,3 @@ class Checkpoints:
         """One with spilled memory would be deleted when the run ends (`free_disk`)."""
         is_kept = not (self._has_clients and has_spilled(self._run))
         return is_kept and not has_all_tensors(self._run)
-
-
-def keeper(
-    run: Path,
-    run_files: RunFiles,
-    world: World,
-    commits: int | None = None,
-    is_stopping: Callable[[], bool] = lambda: False,
-) -> Callable[[int, Callable[[], Any]], bool] | None:
-    """Return the function that writes checkpoints; None if they are off."""
-    every = EVERY[world.kind] if world.checkpoint is None else world.checkpoint
-    is_simulated = world.kind == "sim"
-    is_timed = is_simulated and world.checkpoint is None
-    checkpoints = Checkpoints(
-        run,
-        run_files,
-        every,
-        commits,
-        is_timed=is_timed,
-        is_stopping=is_stopping,
-        has_clients=is_simulated,
-    )
-    return checkpoints.keep if every else None

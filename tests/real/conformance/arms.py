@@ -24,7 +24,6 @@ from flame.core.messages import Presence
 from flame.real.brokers.broker import PrivateBroker, find_mosquitto, open_broker
 from flame.real.transport.mqtt import Inbound, MqttTransport, Refused
 from flame.real.transport.mqtt_link import (
-    BrokerLink,
     Connected,
     Disconnected,
     Mail,
@@ -93,7 +92,7 @@ class Arm(Protocol):
 
     host: str
     port: int
-    link_of: Callable[[Wiring], BrokerLink]
+    link_of: Callable[[Wiring], MqttLink]
 
     def publish(self, topic: str, payload: bytes, retain: bool = False) -> None:
         """Publish with a client that doesn't use the code of flame."""
@@ -127,7 +126,7 @@ class Loopback:
     port: int = 1
 
     @property
-    def link_of(self) -> Callable[[Wiring], BrokerLink]:
+    def link_of(self) -> Callable[[Wiring], MqttLink]:
         return lambda wiring: LoopbackLink(self.hub, wiring)
 
     def publish(self, topic: str, payload: bytes, retain: bool = False) -> None:
@@ -162,7 +161,7 @@ class Mqtt:
 
     broker: PrivateBroker
 
-    link_of: Callable[[Wiring], BrokerLink] = MqttLink
+    link_of: Callable[[Wiring], MqttLink] = MqttLink
 
     @property
     def host(self) -> str:

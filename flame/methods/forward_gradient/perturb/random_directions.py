@@ -12,17 +12,13 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from flame.system.thread_pool import parallel_map
-from flame.tensors.vector_loops import map_spans
-from flame.vectors import NUMPY_THREADS, Vector, blocks
+from flame.vectors import Vector, blocks
 
 Distribution = Literal["gaussian", "gaussian16", "rademacher", "sphere"]
 
 QUANTILES = 1 << 16
 PER_DRAW = 4
 """A draw of 64 bits chooses this many quantiles."""
-MANY_DRAWS = 1 << 18
-"""Number of values from which drawing them takes much longer than handing that to a thread."""
 
 
 def direction(seed: int, index: int, size: int, distribution: Distribution) -> NDArray[Any]:
@@ -55,8 +51,8 @@ def directions(seed: int, count: int, size: int, distribution: Distribution) -> 
     if distribution == "gaussian16":
         return _draw_quantiles(seed, 0, count, size)
     probes = np.empty((count, size))
-    each = parallel_map if probes.size >= MANY_DRAWS else map
-    [*each(lambda index: _draw_into(probes[index], seed, index, distribution), range(count))]
+    for index, probe in enumerate(probes):
+        _draw_into(probe, seed, index, distribution)
     return probes
 
 
@@ -76,15 +72,11 @@ def _draw_quantiles(seed: int, first: int, count: int, size: int) -> NDArray[np.
     """Return `count` probes from number `first` on, (count, size)."""
     draws_per_probe = -(-size // PER_DRAW)
     values, quantiles = np.empty(count * draws_per_probe * PER_DRAW, np.float32), _quantiles()
-
-    def draw(start: int, stop: int) -> None:
-        generator, span = np.random.PCG64DXSM(seed), values[start:stop]
-        generator.advance(first * draws_per_probe + start // PER_DRAW)
-        for block in map(span.__getitem__, blocks(len(span))):
-            chosen = generator.random_raw(len(block) // PER_DRAW).view("<u2")
-            quantiles.take(chosen, out=block, mode="wrap")  # the default mode copies `out`
-
-    map_spans(draw, len(values), NUMPY_THREADS)
+    generator = np.random.PCG64DXSM(seed)
+    generator.advance(first * draws_per_probe)
+    for block in map(values.__getitem__, blocks(len(values))):
+        chosen = generator.random_raw(len(block) // PER_DRAW).view("<u2")
+        quantiles.take(chosen, out=block, mode="wrap")  # the default mode copies `out`
     return values.reshape(count, -1)[:, :size]
 
 

@@ -1,4 +1,4 @@
-"""numba's loops and threads give the bits of plain NumPy."""
+"""Sums in blocks, with NumPy or with numba, give the bits of a plain sum."""
 
 import gc
 import pickle
@@ -12,19 +12,15 @@ import pytest
 import flame
 from flame import vectors
 from flame.roles.updates.running_sums import Sums
-from flame.system import thread_pool
-from flame.tensors import numba_start, vector_loops
+from flame.tensors import numba_start
 from flame.vectors import BLOCK, same_bytes
 
 SIZE = 8 * BLOCK + 1003
 
 
-@pytest.fixture(autouse=True, params=[(1, True), (3, True), (8, True), (3, False)], ids=str)
+@pytest.fixture(autouse=True, params=[0, inf], ids=["numba", "numpy"])
 def host(request, monkeypatch):
-    count, has_numba = request.param
-    monkeypatch.setattr(thread_pool, "_count", lambda process: count)
-    monkeypatch.setattr(vector_loops, "SHORTEST", BLOCK)
-    monkeypatch.setattr(numba_start, "WORTH_NS", 0 if has_numba else inf)
+    monkeypatch.setattr(numba_start, "WORTH_NS", request.param)
 
 
 def rows(count, size=SIZE):
@@ -41,7 +37,7 @@ def right_variance(wide):
     return np.add.reduce(gap * gap) / (2 * len(gap))
 
 
-@pytest.mark.parametrize("size", [vector_loops.LONG, SIZE])
+@pytest.mark.parametrize("size", [vectors.LONG, SIZE])
 def test_norms_and_steps(size):
     x, v = rows(2, size)
     wide = x.astype(float)
@@ -62,10 +58,25 @@ def test_means_and_variances_whether_uploads_are_kept_or_summed(count):
     summed = Sums(flame.FedAvg(shares="samples"), count)
     for number, (delta, rate) in enumerate(zip(uploads, rates, strict=True)):
         summed.add(SimpleNamespace(delta=delta, rate=rate, samples=3, sent={}))
-        if number == 7:  # a checkpoint, while a thread adds
+        if number == 8:  # a checkpoint, while an update waits
             summed = pickle.loads(pickle.dumps(summed))
     assert summed.take_variance() == right_variance(wide)
     assert same_bytes(summed.take_mean(np.dtype("f4"))[0], mean.astype("f4"))
+
+
+@pytest.mark.parametrize("rates", [[1.0, 0.3, 2.0], [-1.0, -0.5, 0.0], [1.0, inf, 1.0]])
+@pytest.mark.parametrize("share", [0, 0.02])
+def test_the_mean_of_sparse_updates_has_the_bits_of_the_dense_sum(rates, share):
+    draws, shape = np.random.default_rng(0), (3, SIZE)
+    uploads = draws.standard_normal(shape, np.float32) * (draws.random(shape) < share)  # also -0
+    uploads[1, 7] = np.nan if share else 0
+    summed = Sums(flame.FedAvg(shares="samples"), 3)
+    with np.errstate(invalid="ignore"):
+        for delta, rate in zip(uploads, rates, strict=True):
+            summed.add(SimpleNamespace(delta=delta, rate=rate, samples=1, sent={}))
+        total = sum(rate * row.astype(float) for rate, row in zip(rates, uploads, strict=True))
+        assert same_bytes(summed.take_mean(np.dtype("f4"))[0], (total / 3).astype("f4"))
+        assert same_bytes(vectors.weighted_mean([*uploads], rates), (total / 3).astype("f4"))
 
 
 def test_infinities_and_nans_stay_in_their_places():
@@ -78,8 +89,7 @@ def test_infinities_and_nans_stay_in_their_places():
     assert np.isnan(vectors.norm(uploads[2]))
 
 
-def test_a_sum_lets_go_of_its_vectors_without_a_collection_of_garbage(monkeypatch):
-    monkeypatch.setattr(thread_pool, "_count", lambda process: 1)  # a thread lets go a little later
+def test_a_sum_lets_go_of_its_vectors_without_a_collection_of_garbage():
     gc.disable()
     try:
         values = np.ones(SIZE)
