@@ -23,9 +23,9 @@ from flame.analysis.targets_and_budgets import LIMITED, ObservedRun, ObservedTar
 from flame.analysis.variance_decay import drawn_decay
 from flame.config.wording.descriptions import may_schedule
 from flame.config.wording.terms import is_in_rounds
-from flame.core.metric_direction import SERVER_SCORE, SERVER_VALIDATION, sign_of
+from flame.core.metric_direction import MACRO, SERVER_SCORE, SERVER_VALIDATION, sign_of
 from flame.core.time import SECOND
-from flame.cumulative_costs import COSTS, OPTIONAL, PLAIN_NAMES, TARGET_COLUMNS, TRAFFIC
+from flame.cumulative_costs import COSTS, OPTIONAL, PLAIN_NAMES, TARGET_COLUMNS
 from flame.errors import ConfigError
 from flame.methods.baselines.centralized import Centralized
 from flame.methods.baselines.local_only import LocalOnly
@@ -34,6 +34,7 @@ from flame.policies.server_log import BUILT_IN
 from flame.store.curve_file import UNFINISHED, CurveFile
 from flame.store.files.cost_audit import doubts_on_costs
 from flame.store.files.final_scores import read_answer_scores, with_final
+from flame.store.parent_classes import declares_personal_layers
 from flame.store.rundir import RunDir
 
 
@@ -85,6 +86,13 @@ IN_EVERY_CURVE = (
 NOTHING = CostSoFar(None, None, None)
 COUNTED_EPSILON = pl.when(pl.col("sampling_rate").is_not_null()).then("epsilon")
 """The releases that recorded no sampling rate counted too little."""
+
+
+OF_THE_SHARED_MODEL = re.compile(
+    r"(validation_|train_set_)?(score|loss)|peak|sustained|\w+_to_peak|loss_drop\w*|unseen_before"
+    rf"|mcc|recall_\d+|{'|'.join(MACRO)}"
+)
+"""The columns and measures that score the server's model, besides the task's own name for that."""
 
 
 def apart_from_costs(metrics: pl.DataFrame, costs: Collection[str]) -> pl.DataFrame:
@@ -145,11 +153,17 @@ def is_federated(run: RunDir) -> bool:
     return not isinstance(run.inherited.method, Centralized | LocalOnly)
 
 
-def without_traffic(curve: pl.DataFrame) -> pl.DataFrame:
-    """Return the curve with empty columns of bytes."""
-    return curve.with_columns(
-        pl.lit(None, kind).alias(name) for name, kind in curve.schema.items() if name in TRAFFIC
-    )
+def may_have_personal_layers(run: RunDir) -> bool:
+    """Whether its method keeps some layers from the server. It reads no records."""
+    if (lineage := run.lineages.get(run.condition.method.type)) and lineage["type"] == "algorithm":
+        are_named = {"personal", "personal_layers"} <= {*lineage["members"]}
+        return lineage.get("personal_layers", are_named)
+    return declares_personal_layers(run.inherited.method)
+
+
+def is_of_shared_model(name: str, task_score: str) -> bool:
+    """Whether a column or a measure says how good the server's model is."""
+    return name == task_score or bool(OF_THE_SHARED_MODEL.fullmatch(name))
 
 
 def wrong_cost(run: str, column: str) -> ConfigError:
@@ -281,6 +295,17 @@ class LearningRun:
             return method.has_personal_models
         work = self.run.telemetry.frame("trainer_round", "scored", "validation")
         return bool((work["scored"] == "personal").any() or work["validation"].count())
+
+    @cached_property
+    def has_personal_layers(self) -> bool:
+        """Whether its server never gets some layers of the clients' models, unlike Ditto's."""
+        if self.run.inherited.method.type == "fedbn":  # only a model without norms needs no scores
+            return "held_out" in self.curve
+        return may_have_personal_layers(self.run)
+
+    def lacks_shared_model(self, name: str) -> bool:
+        """Whether a score is of a server's model whose personal layers were never trained."""
+        return self.has_personal_layers and is_of_shared_model(name, self.task_score)
 
     @cached_property
     def ignores_goal(self) -> bool:
@@ -638,3 +663,10 @@ class LearningRun:
             .last()
             .filter(pl.col("lap") < (opened or 0))
         )
+
+
+def without_traffic(curve: pl.DataFrame) -> pl.DataFrame:
+    """Return the curve with empty columns of bytes."""
+    return curve.with_columns(
+        pl.lit(None, kind).alias(name) for name, kind in curve.schema.items() if name in TRAFFIC
+    )

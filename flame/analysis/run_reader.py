@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
+from typing import Any
 
 import polars as pl
 
@@ -19,17 +20,16 @@ from flame.analysis.measures import (
     OF_THE_SCORE,
 )
 from flame.analysis.participation import Basis
-from flame.analysis.run_metrics import NORMS, LearningRun, apart_from_costs
+from flame.analysis.run_metrics import NORMS, LearningRun, apart_from_costs, is_of_shared_model
 from flame.analysis.run_settings import Settings, settings_of
 from flame.analysis.saved_curves import read_learning
 from flame.analysis.score_meaning import ScoreMeaning
 from flame.analysis.targets_and_budgets import LIMITED, ObservedRun, ObservedTarget
 from flame.config.wording.terms import is_in_rounds
-from flame.core.metric_direction import MACRO, MERITS, SERVER_VALIDATION, is_error, sign_of
+from flame.core.metric_direction import MERITS, SERVER_VALIDATION, is_error, sign_of
 from flame.cumulative_costs import OPTIONAL, TARGET_COLUMNS, TRAFFIC
 from flame.errors import ConfigError, TelemetryError
 from flame.folders import in_order
-from flame.methods.baselines.personal import Personal
 from flame.store.curve_file import UNFINISHED, CurveFile, curve_files_in, is_curve_file, run_at
 from flame.store.digest_aliases import SameCode
 from flame.store.files.final_scores import ANSWER_SCORES
@@ -55,20 +55,21 @@ COSTS = frozenset({*TARGET_COLUMNS.values(), "commits", "epsilon"})
 OTHER_COSTS = ("wall_s", "compute_s", "uploads", "down_bytes", "up_bytes", "server_bytes")
 
 
+OF_RECORDS = (
+    *("curve", "optional_costs", "is_personal", "audit", "task_score", "sign", "basis", "meaning"),
+    *("final_row", "ignores_goal", "has_personal_layers", "is_federated", "first_cohorts"),
+)
+
+
 @dataclass(frozen=True, eq=False, kw_only=True)
 class OpenedRun(ListedRun):
     """What tables need of a run. It holds no telemetry, so that thousands fit into memory.
 
     curve: that of `LearningRun`; without columns if the run has recorded nothing.
-    optional_costs: those of `LearningRun`.
     measures: its `peak` and `sustained`, if it has an evaluation, and the scores of its written
         answers. Other `MEASURES` may need records, so they are computed only when they are shown.
     baseline: as its condition has it; in `settings` it is the condition's `name`.
-    is_personal: its clients have models of their own.
-    has_personal_layers: its server never gets some layers of those, unlike that of Ditto.
-    is_federated: False for the references whose messages only serve the simulation.
-    audit, task_score, sign, basis, meaning, final_row, ignores_goal, first_cohorts:
-        those of `LearningRun`.
+    score_name: the `score` of `LearningRun`. The fields in `OF_RECORDS` are as it has them.
     has_earlier_code: another of the opened runs has today's version of its code.
     """
 
@@ -77,13 +78,13 @@ class OpenedRun(ListedRun):
     verdict: str
     commits: int
     is_in_rounds: bool
-    score_name: str
-    curve: pl.DataFrame
-    optional_costs: frozenset[str]
-    measures: Mapping[str, float | None]
     shown: Shown
-    is_personal: bool
-    audit: str | None
+    score_name: str = ""
+    curve: pl.DataFrame = field(default_factory=pl.DataFrame)
+    optional_costs: frozenset[str] = frozenset()
+    measures: Mapping[str, float | None] = field(default_factory=dict)
+    is_personal: bool = False
+    audit: str | None = None
     task_score: str = ""
     sign: int = 1
     basis: Basis | None = None
@@ -129,8 +130,7 @@ class OpenedRun(ListedRun):
 
     def lacks_shared_model(self, name: str) -> bool:
         """Whether a score is of a server's model whose personal layers were never trained."""
-        of_server = ("score", "loss", "peak", "sustained", "unseen_before", self.task_score, *MACRO)
-        return name in of_server and self.has_personal_layers
+        return self.has_personal_layers and is_of_shared_model(name, self.task_score)
 
     def is_blank(self, name: str) -> bool:
         """Whether a table leaves the cell of a column or a measure empty."""
@@ -140,11 +140,18 @@ class OpenedRun(ListedRun):
         """Return the last value of a column or a measure, as a table shows it."""
         return None if self.is_blank(name) else self.final(name)
 
+    @property
+    def shown_curve(self) -> pl.DataFrame:
+        """The curve, with nulls in the columns that a table leaves empty."""
+        return self.curve.with_columns(
+            column.clear(len(column)) for column in self.curve if self.is_blank(column.name)
+        )
+
     def reported(self, measure: str, metric: str) -> float | None:
         """Return the `last` score or one of `MEASURES`, with a `main_metric` as the score."""
         if measure in OF_THE_SCORE and metric != "score" and self.curve.height:
             return MEASURES[measure].value(self.reopened().scored_by(metric))
-        return self.final(metric if measure == "last" else measure)
+        return self.cell(metric if measure == "last" else measure)
 
     def sign_of(self, metric: str) -> int:
         """Return -1 if less of a column or a measure is better, and else 1."""
@@ -259,23 +266,15 @@ def open_run(
     """Read one run. Raises TelemetryError."""
     ending = run.verdict
     verdict = ending.verdict if ending else UNFINISHED
-    curve, score_name, measures, costs = pl.DataFrame(), "", {}, frozenset[str]()
-    is_personal, audit, task_score, sign, basis = False, None, "", 1, None
-    meaning, final_row, ignores_goal = ScoreMeaning(), {}, False
-    first_cohorts: Sequence[int] = ()
-    is_federated = True
+    recorded: dict[str, Any] = {}
     has_records = isinstance(run, CurveFile) or any(run.path.glob("telemetry/*"))
     if verdict not in ("CRASH", UNFINISHED) or has_records:
         learned = read_learning(run)
         learned.wants_costs = wants_costs
-        curve, score_name, costs = learned.curve, learned.score, learned.optional_costs
-        is_personal, audit, meaning = learned.is_personal, learned.audit, learned.meaning
-        task_score, sign, basis = learned.task_score, learned.sign, learned.basis
-        if curve.height:
-            measures = {"peak": learned.peak(), "sustained": learned.sustained()}
-        measures |= learned.answer_scores
-        final_row, is_federated = learned.final_row, learned.is_federated
-        ignores_goal, first_cohorts = learned.ignores_goal, learned.first_cohorts
+        recorded = {name: getattr(learned, name) for name in OF_RECORDS}
+        scores = {"peak": learned.peak, "sustained": learned.sustained}
+        measures = {name: score() for name, score in scores.items() if learned.curve.height}
+        recorded |= {"score_name": learned.score, "measures": measures | learned.answer_scores}
     return OpenedRun(
         **vars(list_run(run, winners, is_named=is_named)),
         settings=settings_of(run),
@@ -283,32 +282,9 @@ def open_run(
         verdict=verdict,
         commits=ending.commits if ending else 0,
         is_in_rounds=is_in_rounds(run.condition),
-        score_name=score_name,
-        curve=curve,
-        optional_costs=costs,
-        measures=measures,
         shown=Shown.of(run),
-        is_personal=is_personal,
-        audit=audit,
-        task_score=task_score,
-        sign=sign,
-        basis=basis,
-        meaning=meaning,
-        final_row=final_row,
-        ignores_goal=ignores_goal,
-        has_personal_layers=_has_personal_layers(run, curve),
-        is_federated=is_federated,
-        first_cohorts=first_cohorts,
+        **recorded,
     )
-
-
-def _has_personal_layers(run: RunDir, curve: pl.DataFrame) -> bool:
-    if (lineage := run.lineages.get(run.condition.method.type)) and lineage["type"] == "algorithm":
-        return {"personal", "personal_layers"} <= {*lineage["members"]}
-    method = run.inherited.method
-    if getattr(method, "type", None) == "fedbn":  # only a model without norms needs no such scores
-        return "held_out" in curve.columns
-    return isinstance(method, Personal)
 
 
 def into_arms(runs: Sequence[OpenedRun]) -> tuple[list[list[OpenedRun]], list[str]]:

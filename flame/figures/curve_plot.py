@@ -17,7 +17,8 @@ from flame.cumulative_costs import FULL_AXES
 from flame.errors import ConfigError, unknown
 from flame.figures.axis_units import QUANTITIES
 from flame.figures.canvas import Sheet, write
-from flame.figures.families.learning_curves import USUAL, Learning
+from flame.figures.families.family import USUAL
+from flame.figures.families.learning_curves import Learning
 from flame.figures.figure_input import Picture, Scene, as_notes
 from flame.figures.layout import label_line
 from flame.figures.script_plots import with_looks

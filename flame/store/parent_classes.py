@@ -1,11 +1,13 @@
 """The built-in parents of users' classes, which a run stores since readers load no such class."""
 
 from collections.abc import Mapping
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 from pydantic import ValidationError
 
 from flame.config.condition import Condition
+from flame.methods.algorithm import Algorithm
+from flame.methods.baselines.personal import Personal
 from flame.policies.class_ancestry import acting_class, own_members, parent_of
 from flame.policies.plugins import outside
 
@@ -17,6 +19,15 @@ class Lineage(TypedDict):
     settings: list[str]
     members: list[str]
     is_alike: bool
+    personal_layers: NotRequired[bool]
+    """As `declares_personal_layers` has it. Runs before 0.16 have only the members' names."""
+
+
+def declares_personal_layers(policy: object) -> bool:
+    """Whether it is a method whose server never gets some layers of the clients' models."""
+    if isinstance(policy, Algorithm):  # a user's setting or helper may have this name
+        return policy.personal_layers is True and bool(policy.has_personal_models)
+    return isinstance(policy, Personal)
 
 
 def lineages_of(condition: Condition) -> dict[str, Lineage]:
@@ -27,6 +38,7 @@ def lineages_of(condition: Condition) -> dict[str, Lineage]:
             settings=sorted(kind.model_fields.keys() - parent.model_fields.keys()),
             members=sorted(own_members(kind)),
             is_alike=acting_class(kind) is parent,
+            personal_layers=declares_personal_layers(policy),
         )
         for policy in outside(condition)
         if (parent := parent_of(kind := type(policy)))

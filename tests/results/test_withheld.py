@@ -3,8 +3,10 @@
 import pytest
 
 import flame
+from flame.cli.entry import call
 from flame.errors import ConfigError
 from flame.launch.results.export_command import export_curves
+from flame.launch.results.progress_text import Applies
 from flame.methods import FedRep
 from flame.telemetry.checksums import forget_checksums
 from tests.methods.algorithm.small import condition
@@ -123,3 +125,48 @@ def test_a_subclass_with_personal_layers_has_no_score_of_the_server(tmp_path):
     for place in (run.path, tmp_path / "curves"):
         row = flame.open_runs(place).table(metrics=["score", "held_out"]).frame.row(0, named=True)
         assert (row["score_mean"], row["held_out_mean"] > 0) == (None, True)
+
+
+def test_no_reader_has_a_score_of_a_server_that_lacks_layers(tmp_path, capsys):
+    asked = [condition(name, 2, eval={"held_out": 0.2}) for name in ("fedavg", "fedrep")]
+    shared, run = (flame.run(each, runs=tmp_path / "runs") for each in asked)
+    results, alone = flame.open_runs(tmp_path / "runs"), flame.open_runs(run)
+    for name in ("score", "accuracy", "loss", "peak"):
+        assert results.finals()[name].is_null().to_list() == [False, True]
+    assert (alone.curves()["score"].count(), alone.curves()["held_out"].count()) == (0, 2)
+    assert alone.table(metrics=["loss_drop"]).cells()[1][-1] == "-"
+    assert ("accuracy" in shared._repr_html_(), "accuracy" in run._repr_html_()) == (True, False)
+    assert [Applies.to(each).scores for each in asked] == [True, False]
+
+    assert len(results.plot().figure.axes[0].get_legend_handles_labels()[1]) == 2
+    drawing = results.plot(y="score")
+    assert drawing.figure.axes[0].get_legend_handles_labels()[1] == ["FedAvg"]
+    assert "FedRep: the server's model has no score" in drawing.caption
+    with pytest.raises(ConfigError, match="show `held_out`"):
+        alone.plot(y="loss")
+    assert call("plot", [str(run.path), "--out", str(tmp_path / "plots")]) == 0
+    assert {file.stem for file in (tmp_path / "plots").iterdir()} == {"held_out"}
+
+    capsys.readouterr()
+    run.path.rename(run.path.with_name("renamed"))
+    assert call("runs", ["--runs", str(tmp_path / "runs")]) == 0
+    rows = [line.split() for line in capsys.readouterr().out.splitlines() if "COMPLETED" in line]
+    score = f"{results.finals()['score'][0]:.3f}"
+    assert {row[0]: row[4] for row in rows} == {"fedavg": score, "fedrep": "-"}
+
+
+class OnlyPersonal(flame.Algorithm):
+    personal = True
+    personal_layers = False
+
+
+class WithLayers(OnlyPersonal):
+    personal_layers = True
+
+
+def test_the_value_of_personal_layers_decides():
+    runs = [
+        flame.run(condition(method, 2, eval={"held_out": 0.2}))
+        for method in (OnlyPersonal(), WithLayers())
+    ]
+    assert [row_of(run, "score")["score_mean"] is None for run in runs] == [False, True]

@@ -176,7 +176,7 @@ def standing_of(
     tune: may ask for the lowest cost until the metric first reached a target.
     """
     has_failed = run.verdict in FAILED or run.meaning.accident
-    if not run.is_whole or has_failed or (value := run.final(metric)) is None:
+    if not run.is_whole or has_failed or (value := run.cell(metric)) is None:
         return Standing()
     cost = None
     if tune is not None and tune.by != "score" and tune.target is not None:

@@ -10,10 +10,13 @@ from typing import Any
 from rich.console import Console
 from rich.text import Text
 
+from flame.analysis.run_metrics import may_have_personal_layers
+from flame.analysis.run_reader import open_run
 from flame.analysis.run_settings import describe, differing, settings_of
 from flame.cli.consoles import BAD, REFUSED, WELL, confirm, table, wrapped
 from flame.config.stop_rules import STOPPED_EARLY
 from flame.config.wording.terms import is_in_rounds
+from flame.errors import TelemetryError
 from flame.launch.folder.leftover_processes import RunProcesses, trace
 from flame.launch.folder.prune_command import PruneRules, choose_runs, may_be_alive, remove
 from flame.launch.folder.run_list import (
@@ -23,6 +26,7 @@ from flame.launch.folder.run_list import (
     size_of,
     verdict_of,
     why_unreadable,
+    with_renamed,
 )
 from flame.launch.results.progress_text import span
 from flame.store.rundir import GOOD, RunDir, RunDirError
@@ -75,7 +79,7 @@ def show_runs(
     verdicts: verdicts to include; all if empty.
     sizes: also show their size on disk.
     """
-    paths = [path for path in run_paths(runs) if all(text in path.name for text in only)]
+    paths = [path for path in with_renamed(runs) if all(text in path.name for text in only)]
     paths = [path for path in paths if not verdicts or verdict_of(path) in verdicts]
     if not paths:
         console.print(f"no {'such ' if only or verdicts else ''}runs in {runs}")
@@ -145,11 +149,19 @@ def _row(path: Path, *, in_rounds: bool) -> list[Text | str]:
     return [
         _style(verdict),
         str(stored.commits if in_rounds else stored.cycles),
-        "-" if (score := last_score(path)) is None else f"{score:.3f}",
+        "-" if (score := _score(run)) is None else f"{score:.3f}",
         span(stored.wall_s),
         span(stored.virtual_s),
         fingerprint,
     ]
+
+
+def _score(run: RunDir) -> float | None:
+    """Return the table's score. For most methods, the last evaluation alone tells that."""
+    with suppress(TelemetryError):
+        if may_have_personal_layers(run):
+            return open_run(run, wants_costs=False).cell("score")
+    return last_score(run.path)
 
 
 def _differences(paths: Sequence[Path]) -> tuple[dict[Path, str], bool]:

@@ -224,14 +224,17 @@ def show_plot(
         same_condition([learned.run for runs in named.values() for learned in runs])
         arms = {name: [learned.run.path for learned in runs] for name, runs in named.items()}
         rows = {name: read_runs(paths, None)[0] for name, paths in arms.items()}
+        runs = [run for arm in rows.values() for run in arm]
         table_of = partial(
             make_table, [*rows.values()], [{"name": name} for name in rows], notes=[]
         )
     else:
         results = selection.narrowed(_to_plot(selection, experiments))
         arms, caveats, table_of = results.named_arms(), results._caveats(), partial(results.table)
+        runs = [run for arm in results._arms for run in arm]
     table, usual = table_of(metrics=metrics, target=target), table_of(metrics=None, target=None)
     shown = [*dict.fromkeys([*_curves_in(usual), *_curves_in(table)])]
+    shown = [y for y in shown if not all(run.lacks_shared_model(y) for run in runs)] or shown
     drawings = {
         y: draw_curves(arms, x, y, target, None, caveats, published=files if y == shown[0] else {})
         for y in shown

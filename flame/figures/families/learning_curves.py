@@ -25,7 +25,7 @@ from flame.errors import ConfigError, unknown
 from flame.figures.arm_styles import Look
 from flame.figures.axis_units import QUANTITIES
 from flame.figures.canvas import MARKED, REFERENCE, draw_line
-from flame.figures.families.family import Family
+from flame.figures.families.family import USUAL, Family
 from flame.figures.figure_input import CutoffMode, Picture, Scene, StyledArm, describe_seeds
 from flame.figures.legends import entries_of
 from flame.figures.published_curves import Published
@@ -36,7 +36,6 @@ MOST_LAPS = 12
 """More ends of laps than this are marked only on request."""
 CURVES = 2
 """Lowest zorder of curves and their marks."""
-USUAL = "usual"
 PUBLISHED = "os^Dv"
 """The markers of published curves."""
 HOLLOW_STAR: dict[str, Any] = {
@@ -75,7 +74,7 @@ class Learning(Family):
     _shows_evaluations: ClassVar[bool] = True
 
     @property
-    def costs(self) -> tuple[str | None, ...]:
+    def columns(self) -> tuple[str | None, ...]:
         return self.x, self.y, self.below
 
     def sketch(self, scene: Scene) -> Picture:

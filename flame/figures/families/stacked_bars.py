@@ -122,7 +122,7 @@ class Bytes(Family):
     _shows_evaluations: ClassVar[bool] = True
 
     @property
-    def costs(self) -> tuple[str | None, ...]:
+    def columns(self) -> tuple[str | None, ...]:
         return ("bytes",)
 
     def sketch(self, scene: Scene) -> Picture:

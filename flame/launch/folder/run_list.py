@@ -9,9 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from flame.errors import ConfigError, TelemetryError
+from flame.folders import in_order
 from flame.launch.folder.leftover_processes import trace
 from flame.store.files.final_scores import last_evaluation
-from flame.store.rundir import RunDir, RunDirError, named_like_runs
+from flame.store.rundir import RunDir, RunDirError, is_run, named_like_runs
 
 VERDICTS = (
     "COMPLETED",
@@ -62,6 +63,13 @@ def run_paths(runs: Path) -> list[Path]:
         raise ConfigError(
             f"`{runs}` can't be read: {error.strerror}", "use another folder: `--runs DIR`"
         ) from None
+
+
+def with_renamed(runs: Path) -> list[Path]:
+    """Return `run_paths`, and then the runs that the user has given other names."""
+    named = run_paths(runs)
+    others = {*runs.iterdir()}.difference(named) if runs.is_dir() else ()
+    return [*named, *filter(is_run, in_order(others))]
 
 
 def verdict_of(path: Path) -> str:

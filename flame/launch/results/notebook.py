@@ -137,7 +137,7 @@ def run_as_html(path: Path) -> str:
         facts["time"] = f"{span(verdict.virtual_s)} modelled, {span(verdict.wall_s)} on the clock"
     try:
         learned = LearningRun(run)
-        if last := last_evaluation(run):
+        if not learned.has_personal_layers and (last := last_evaluation(run)):
             facts |= {learned.score: _number(last["score"]), "loss": _number(last["loss"])}
         facts |= {"rests on": str(learned.basis)} if learned.basis else {}
     except TelemetryError:

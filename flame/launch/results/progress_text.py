@@ -11,6 +11,7 @@ from flame.core.progress import Progress
 from flame.core.time import in_seconds
 from flame.launch.progress_ui import Ui
 from flame.methods.bins import OnBins
+from flame.store.parent_classes import declares_personal_layers
 from flame.telemetry.records import AggEval
 
 
@@ -75,7 +76,7 @@ class Applies:
         return cls(
             cycles=not all(map(always_commits, condition.phases.values())),
             bins=isinstance(condition.method, OnBins),
-            scores=bool(condition.eval.every),
+            scores=bool(condition.eval.every) and not declares_personal_layers(condition.method),
             in_flight=condition.loop == "async",
             goal=condition.buffer_size,
             steps=may_schedule(condition),
