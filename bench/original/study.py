@@ -11,7 +11,6 @@ from pathlib import Path
 from statistics import median
 
 from flame.analysis.run_metrics import LearningRun
-from flame.core.time import SECOND
 from flame.figures.arms import ArmSet
 from flame.figures.figs_file import Figs
 
@@ -38,9 +37,12 @@ def columns(target: float) -> dict[str, tuple[Measure, int]]:
         "commits": (lambda run: run.curve["commits"][-1], 0),
         "sustained accuracy": (LearningRun.sustained, 3),
         "last loss": (lambda run: run.curve["loss"][-1], 2),
-        f"minutes to {target}": (lambda run: scaled(run.reached(target), 60 * SECOND), 1),
-        f"thousand passes to {target}": (lambda run: scaled(run.cost_to(target).passes, 1e3), 0),
-        f"MB to {target}": (lambda run: scaled(run.cost_to(target).both, 1e6), 0),
+        f"minutes to {target}": (lambda run: scaled(run.to_reach(target, "time"), 60), 1),
+        f"thousand passes to {target}": (
+            lambda run: scaled(run.to_reach(target, "passes"), 1e3),
+            0,
+        ),
+        f"MB to {target}": (lambda run: scaled(run.to_reach(target, "bytes"), 1e6), 0),
     }
 
 

@@ -4,7 +4,7 @@ answers of its system model's rule.
 A stretch is [begin, end) in ns. Times outside the run, [0, end), are ignored.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 
 from flame.config.condition import Condition
 from flame.config.fingerprint import named_files
@@ -73,8 +73,3 @@ def common(one: Iterable[Stretch], other: Iterable[Stretch]) -> int:
     """Return the length of the overlap."""
     left, right = merge(one), merge(other)
     return length(left) + length(right) - length([*left, *right])
-
-
-def each(held: Mapping[str, Iterable[Stretch]]) -> Iterator[tuple[str, int, int]]:
-    """Yield (client, begin, end)."""
-    yield from ((node, begin, end) for node, stretches in held.items() for begin, end in stretches)

@@ -5,7 +5,7 @@ Skew is the total variation distance between a label distribution and that of al
 0 for equal distributions, 1 if they have no label in common.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 import numpy as np
@@ -146,7 +146,7 @@ def rank_correlation(table: pl.DataFrame, one: str, other: str) -> tuple[float, 
     """Return Spearman's rho and its p value; None for fewer than three rows or a constant
     column.
     """
-    columns: Sequence[pl.Series] = [table[one], table[other]]
+    columns = table[one], table[other]
     if table.height < 3 or any(column.n_unique() < 2 for column in columns):
         return None
     found = spearmanr(columns[0].to_numpy(), columns[1].to_numpy())
@@ -158,8 +158,7 @@ def overview(deal: Deal, cohort_skew: pl.DataFrame, evaluations: pl.DataFrame) -
     correlation with falling scores.
     """
     held, each = bins(deal), clients(deal).unique("client")
-    found = rank_correlation(drops(cohort_skew, evaluations), "skew", "drop")
-    rho, p = found if found is not None else (None, None)
+    rho, p = rank_correlation(drops(cohort_skew, evaluations), "skew", "drop") or (None, None)
     largest = clients(deal).group_by("client").agg(pl.col("share").max())["share"].median()
     columns = {
         "clients": each.height,

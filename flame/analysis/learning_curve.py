@@ -66,13 +66,6 @@ def peak(curve: pl.DataFrame, sign: int = 1) -> float | None:
     return (max if sign > 0 else min)(scores, default=None)
 
 
-def last(curve: pl.DataFrame) -> float | None:
-    """Return the score of the last evaluation."""
-    scores = trained(curve)["score"]
-    value: float | None = scores[-1] if len(scores) else None
-    return value
-
-
 def first_at_score(
     curve: pl.DataFrame, score: float, window: int = 1, sign: int = 1, metric: str = "score"
 ) -> dict[str, Any]:
@@ -83,17 +76,10 @@ def first_at_score(
     return reached.row(0, named=True) if reached.height else {}
 
 
-def cost_to(
-    curve: pl.DataFrame, score: float, column: str, window: int = 1, sign: int = 1
-) -> float | None:
-    """Return a column of `first_at_score`."""
-    return first_at_score(curve, score, window, sign).get(column)
-
-
 def cost_to_peak(curve: pl.DataFrame, column: str, sign: int = 1) -> float | None:
     """Return a column of the first evaluation with the best score."""
     best = peak(curve, sign)
-    return None if best is None else cost_to(curve, best, column, sign=sign)
+    return None if best is None else first_at_score(curve, best, sign=sign).get(column)
 
 
 def loss_drop(curve: pl.DataFrame, wide: int = 1, start: float | None = None) -> float | None:

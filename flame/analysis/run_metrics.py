@@ -166,6 +166,11 @@ def is_of_shared_model(name: str, task_score: str) -> bool:
     return name == task_score or bool(OF_THE_SHARED_MODEL.fullmatch(name))
 
 
+def blanked(curve: pl.DataFrame, names: Collection[str]) -> pl.DataFrame:
+    """Return the curve with nulls in these columns."""
+    return curve.with_columns(each.clear(len(each)) for each in curve if each.name in names)
+
+
 def wrong_cost(run: str, column: str) -> ConfigError:
     """Return the error for a cost that is withheld."""
     return ConfigError(
@@ -257,24 +262,15 @@ class LearningRun:
         models, if there are any. A metric with the name of a cost that the run has gets `task_`
         before it.
         """
-        others = self._recorded_metrics
-        own = self.evaluations["score", "loss"]
+        others, own = self._recorded_metrics, self.evaluations["score", "loss"]
         of_server = logged_columns(self.rounds, self.evaluations["version"])
-        found = own.hstack(
-            [
-                pl.Series(name, values, pl.Float64)
-                for name, values in others.items()
-                if name not in own.columns
-            ]
-            + ([] if "held_out" in others else self._held_out)
-            + [
-                each
-                for each in (*self._personal_validation, *self._logged, *of_server)
-                if each.name not in others
-            ]
-            + ([] if self.score in (*own.columns, *others) else [own["score"].alias(self.score)])
-        )
-        return apart_from_costs(found, [*IN_EVERY_CURVE, *self.optional_costs])
+        columns = [pl.Series(name, others[name], pl.Float64) for name in others if name not in own]
+        columns += [] if "held_out" in others else self._held_out
+        derived = (*self._personal_validation, *self._logged, *of_server)
+        columns += [each for each in derived if each.name not in others]
+        if self.score not in (*own.columns, *others):
+            columns.append(own["score"].alias(self.score))
+        return apart_from_costs(own.hstack(columns), [*IN_EVERY_CURVE, *self.optional_costs])
 
     @cached_property
     def _recorded_metrics(self) -> dict[str, list[float | None]]:
@@ -498,29 +494,32 @@ class LearningRun:
     @property
     def last_cost(self) -> CostSoFar:
         """The cost of the last model that was evaluated; of the whole run if none was."""
-        if not self._full:
-            return NOTHING
-        return (
-            CostSoFar.of(self.curve.row(-1, named=True)) if self.curve.height else self.whole_cost
-        )
+        if self._full and self.curve.height:
+            return CostSoFar.of(self.curve.row(-1, named=True))
+        return self.whole_cost
+
+    @property
+    def last_row(self) -> Mapping[str, Any]:
+        """The last evaluation of a trained model; empty if there is none."""
+        curve = learning_curve.trained(self.curve)
+        return self.final_row or (curve.row(-1, named=True) if curve.height else {})
 
     @cached_property
     def whole_cost(self) -> CostSoFar:
         """The cost of all closed cycles."""
-        return self.spent()
+        if not self._full:
+            return NOTHING
+        totals = self._totals
+        return CostSoFar.of(totals.row(-1, named=True)) if len(totals) else CostSoFar(0, 0, 0, 0.0)
 
     @cached_property
     def traffic(self) -> dict[str, int]:
         """The bytes of `last_cost`, by what was sent. Empty below telemetry `full`."""
         if self.last_cost.both is None:
             return {}
-        version = self.evaluations["version"].max()
-        before = (
-            self.rounds
-            if version is None
-            else self.rounds.filter(pl.col("model_version") < version)
-        )
-        return CostLedger(self.run, self.rounds).traffic(before.height)
+        version, made = self.evaluations["version"].max(), self.rounds["model_version"]
+        cycles = len(made if version is None else made.filter(made < version))
+        return CostLedger(self.run, self.rounds).traffic(cycles)
 
     @cached_property
     def activity(self) -> Activity | None:
@@ -547,17 +546,6 @@ class LearningRun:
         """Whether a lap has several commits."""
         return bool((self.rounds["bin"] > 0).any())
 
-    def spent(self, until: int | None = None) -> CostSoFar:
-        """Return the cost of the cycles that had closed by the stamp `until` in ns, or of all."""
-        if not self._full:
-            return NOTHING
-        closed = self._totals.filter(
-            self.rounds["stamp_ns"] <= (self.end if until is None else until)
-        )
-        return (
-            CostSoFar.of(closed.row(-1, named=True)) if closed.height else CostSoFar(0, 0, 0, 0.0)
-        )
-
     @property
     def observed(self) -> ObservedRun:
         """What it has observed, and what it hasn't."""
@@ -572,16 +560,6 @@ class LearningRun:
         """Return what it has observed of a target of a `main_metric`."""
         sign = self.sign if metric == "score" else self._task_sign
         return self.observed.of_target(score, metric, sign, self.window)
-
-    def reached(self, score: float) -> int | None:
-        """Return the stamp of the first evaluation that reached `score`; None if none did."""
-        row = learning_curve.first_at_score(self.evaluations, score, self.window, self.sign)
-        return row.get("stamp_ns")
-
-    def cost_to(self, score: float) -> CostSoFar:
-        """Return the cost until `score` was first reached. All values are None if it never was."""
-        row = self.reaching(score).row
-        return CostSoFar.of(row) if row and self._full else NOTHING
 
     def to_reach(self, score: float, cost: str, metric: str = "score") -> float | None:
         """Return one cost until `score` was first reached: `time` in seconds, or an axis of
@@ -663,10 +641,3 @@ class LearningRun:
             .last()
             .filter(pl.col("lap") < (opened or 0))
         )
-
-
-def without_traffic(curve: pl.DataFrame) -> pl.DataFrame:
-    """Return the curve with empty columns of bytes."""
-    return curve.with_columns(
-        pl.lit(None, kind).alias(name) for name, kind in curve.schema.items() if name in TRAFFIC
-    )

@@ -140,13 +140,6 @@ class OpenedRun(ListedRun):
         """Return the last value of a column or a measure, as a table shows it."""
         return None if self.is_blank(name) else self.final(name)
 
-    @property
-    def shown_curve(self) -> pl.DataFrame:
-        """The curve, with nulls in the columns that a table leaves empty."""
-        return self.curve.with_columns(
-            column.clear(len(column)) for column in self.curve if self.is_blank(column.name)
-        )
-
     def reported(self, measure: str, metric: str) -> float | None:
         """Return the `last` score or one of `MEASURES`, with a `main_metric` as the score."""
         if measure in OF_THE_SCORE and metric != "score" and self.curve.height:

@@ -10,7 +10,7 @@ gives no resume, no figures of sessions or sweeps, and no `bins` in the family `
 """
 
 import re
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field, fields, replace
 from hashlib import blake2b
 from typing import Any, Literal
 
@@ -114,19 +114,13 @@ class SavedRun(LearningRun):
     def __init__(self, run: CurveFile) -> None:
         self.run, self._full = run, run.world.level == "full"
         saved = run.part("results", _VALUES)
-        self.score, self.device, self.end = saved.score, saved.device, saved.end
-        self.task_score, self.sign = saved.task_score or saved.score, saved.sign
-        self.basis, self.answer_scores = saved.basis, saved.answer_scores
+        vars(self).update({each.name: getattr(saved, each.name) for each in fields(saved)})
+        self.task_score = saved.task_score or saved.score
+        self.optional_costs = frozenset(saved.optional_costs)
         unknown = (
             None if run.condition.kernels in UNASKED else f"{run.condition.kernels} or a fallback"
         )
         self.meaning = saved.meaning or ScoreMeaning(kernels=unknown)
-        self.first_cohorts = saved.first_cohorts
-        self.is_personal, self.has_bins = saved.is_personal, saved.has_bins
-        self.first_loss, self.whole_cost = saved.first_loss, saved.whole_cost
-        self.traffic, self.activity, self.audit = saved.traffic, saved.activity, saved.audit
-        self.commits_by_rule, self.thresholds = saved.commits_by_rule, saved.thresholds
-        self.optional_costs, self.final_row = frozenset(saved.optional_costs), saved.final_row
         self.laps, self.variance = _table(run, "laps"), _table(run, "variance")
         curve = _table(run, "curve", *saved.metrics, *saved.optional_costs)
         if curve["commits"].null_count() or not curve["commits"].is_sorted():
@@ -143,6 +137,8 @@ class SavedRun(LearningRun):
             if self.server_columns.height != curve.height:
                 raise RunDirError(f"`{run.path}`: `server` hasn't as many rows as `curve`")
             self.server_means = server_means(curve, self.server_columns) | saved.server_means
+        else:
+            del self.server_means
 
 
 def _table(run: CurveFile, name: str, *more_columns: str) -> pl.DataFrame:
@@ -203,34 +199,13 @@ def _ending(verdict: Verdict | None, learned: LearningRun) -> Verdict:
 
 
 def _values(learned: LearningRun) -> SavedValues:
-    return SavedValues(
-        learned.score,
-        learned.device,
-        learned.end,
-        learned.is_personal,
-        learned.has_bins,
-        [name for name in learned.metrics.columns if name in learned.curve.columns],
-        sorted(learned.optional_costs),
-        learned.first_loss,
-        learned.whole_cost,
-        learned.traffic,
-        learned.commits_by_rule,
-        learned.thresholds,
-        learned.activity,
-        learned.audit,
-        learned.task_score,
-        -1 if learned.sign < 0 else 1,
-        learned.basis,
-        learned.answer_scores,
-        replace(learned.meaning, caveats=[*map(_without_quoted_places, learned.meaning.caveats)]),
-        learned.final_row,
-        learned.server_means,
-        learned.first_cohorts,
+    caveats = ["`".join(_without_places(text.split("`"))) for text in learned.meaning.caveats]
+    return replace(
+        SavedValues(*(getattr(learned, each.name) for each in fields(SavedValues))),
+        metrics=[name for name in learned.metrics.columns if name in learned.curve.columns],
+        optional_costs=sorted(learned.optional_costs),
+        meaning=replace(learned.meaning, caveats=caveats),
     )
-
-
-def _without_quoted_places(text: str) -> str:
-    return "`".join(_without_places(text.split("`")))
 
 
 def _what_was_run(run: RunDir) -> dict[str, Any]:

@@ -5,7 +5,7 @@ The length of a session that began before the run or ended after it is unknown; 
 
 import polars as pl
 
-from flame.analysis.availability import available, each
+from flame.analysis.availability import available
 from flame.analysis.run_metrics import LearningRun
 from flame.core.time import SECOND
 
@@ -17,7 +17,7 @@ def sessions(learned: LearningRun) -> pl.DataFrame:
     accepted uploads.
     """
     end = learned.end
-    rows = list(each(available(learned.run, end)))
+    rows = [(node, *each) for node, its in available(learned.run, end).items() for each in its]
     held = (
         pl.DataFrame(rows, schema=SCHEMA, orient="row")
         .sort("begin_ns", "trainer")

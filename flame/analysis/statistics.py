@@ -138,7 +138,7 @@ class Distribution:
             raise ValueError(f"it has {len(self.percentiles)} percentiles of {self.count} values")
 
     @classmethod
-    def of(cls, values: ArrayLike, is_unfinished: ArrayLike | None = None) -> Self:
+    def of(cls, values: ArrayLike, is_unfinished: ArrayLike = False) -> Self:
         """Kaplan and Meier's estimate: an unfinished value hands its weight on to the larger ones.
 
         To leave such values out, or to take them as they are, would make lengths look too short.
@@ -146,9 +146,7 @@ class Distribution:
         numbers = np.asarray(values, float)
         if not len(numbers):
             return cls(0, 0, ())
-        is_open = np.zeros(len(numbers), bool) | np.asarray(
-            False if is_unfinished is None else is_unfinished, bool
-        )
+        is_open = np.broadcast_to(np.asarray(is_unfinished, bool), len(numbers))
         order = np.lexsort((is_open, numbers))
         at_risk = np.arange(len(numbers), 0, -1)
         reached = 1 - np.cumprod(1 - ~is_open[order] / at_risk)

@@ -5,9 +5,9 @@ from typing import Any
 
 from flame.analysis import learning_curve
 from flame.analysis.costs.job_table import wasted
-from flame.analysis.costs.learning_efficiency import cost_to, productivity
+from flame.analysis.costs.learning_efficiency import costs_to, productivity
 from flame.analysis.costs.traffic import by_kind, redundancy
-from flame.analysis.run_metrics import LearningRun
+from flame.analysis.run_metrics import LearningRun, main_metric
 from flame.analysis.sessions import sessions
 from flame.analysis.variance_decay import reasons
 
@@ -17,6 +17,12 @@ def summary(learned: LearningRun, targets: tuple[float, ...] = ()) -> dict[str, 
     be null.
     """
     run, verdict = learned.run, learned.run.verdict
+    last = learned.last_row.get("score")
+    scores = {"peak": learned.peak(), "sustained": learned.sustained(), "last": last}
+    counts = {
+        "sustained_over_commits": learning_curve.window(learned.evaluations),
+        "evaluations": learned.evaluations.height,
+    }
     return {
         "run": run.label,
         "run_fp": run.run_fp,
@@ -26,19 +32,13 @@ def summary(learned: LearningRun, targets: tuple[float, ...] = ()) -> dict[str, 
         "seed": run.condition.seed,
         "tier": run.condition.tier,
         "verdict": asdict(verdict) if verdict else None,
-        "score": {
-            "peak": learned.peak(),
-            "sustained": learned.sustained(),
-            "last": learned.final_row.get("score", learning_curve.last(learned.evaluations)),
-            "sustained_over_commits": learning_curve.window(learned.evaluations),
-            "evaluations": learned.evaluations.height,
-        },
+        "score": (dict.fromkeys(scores) if learned.has_personal_layers else scores) | counts,
         "basis": learned.basis and asdict(learned.basis),
         "laps_ended": learned.laps.height,
-        "spent": asdict(learned.spent()),
+        "spent": asdict(learned.whole_cost),
         "productivity": asdict(productivity(learned)),
         "first_loss": asdict(learned.first_loss),
-        "to_target": cost_to(learned, targets).to_dicts(),
+        "to_target": [costs_to(learned, target, main_metric([learned])) for target in targets],
         "commit_reasons": reasons(learned.rounds).to_dicts(),
     } | (
         _details(learned)

@@ -165,20 +165,9 @@ def compare_rules(table: pl.DataFrame, named: dict[str, Sequence[Commit]]) -> pl
         found = stops(table, rules)
         known = found.filter(pl.col("reason") != OPEN)
         earlier = known.filter(pl.col("iteration") < pl.col("was"))
-        counts = (
-            found.height,
-            earlier.height,
-            known.height - earlier.height,
-            found.height - known.height,
-        )
-        rows.append(
-            (
-                name,
-                *counts,
-                known["iteration"].mean() if known.height else None,
-                known["variance"].mean(),
-            )
-        )
+        same, still_open = known.height - earlier.height, found.height - known.height
+        means = known["iteration"].mean(), known["variance"].mean()
+        rows.append((name, found.height, earlier.height, same, still_open, *means))
     kinds = {name: pl.Int64() for name in ("bins", "earlier", "same", "open")}
     schema = {
         "rules": pl.String(),

@@ -36,13 +36,9 @@ def out() -> "Console":
     return _console(stderr=False)
 
 
-def can_ask() -> bool:
-    return sys.stdin.isatty()
-
-
 def confirm(question: str, *, unasked: bool = True) -> bool:
     """Ask for confirmation. Without a terminal, return `unasked`."""
-    if not can_ask():
+    if not sys.stdin.isatty():
         return unasked
     err().print(f"{question} [Y/n] " if unasked else f"{question} [y/N] ", end="")
     line = sys.stdin.readline()  # empty after Ctrl-D, which is a no

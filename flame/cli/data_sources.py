@@ -13,13 +13,7 @@ from flame.data.corpora.text_tables import corpus, from_files, from_hub
 from flame.errors import ConfigError
 from flame.tasks.text.data.token_shards import read_shards
 
-NEEDS: dict[str, tuple[str, ...]] = {
-    "file": ("text_col", "label_col"),
-    "from_hub": (),
-    "h5": (),
-    "shards": (),
-}
-"""Options that a source requires."""
+SOURCES = ("file", "from_hub", "h5", "shards")
 OWN = {
     "text_col": ("file", "from_hub"),
     "label_col": ("file", "from_hub"),
@@ -37,7 +31,7 @@ def parse_source(name: str | None, given: Mapping[str, Any]) -> tuple[str, Sourc
     given: all options; None for those that weren't given.
     """
     options = {option: value for option, value in given.items() if value is not None}
-    origins = [option for option in NEEDS if option in options]
+    origins = [option for option in SOURCES if option in options]
     if not name:
         listed = ", ".join(f"`{each}`" for each in KNOWN)
         raise ConfigError(
@@ -62,10 +56,10 @@ def _check_options(origin: str | None, options: Mapping[str, Any]) -> None:
                 f"{flag(option)} has no effect here",
                 f"use it with {' or '.join(map(flag, owners))}",
             )
-    missing = [option for option in NEEDS.get(origin or "", ()) if option not in options]
-    if missing:
+    missing = [option for option in ("text_col", "label_col") if option not in options]
+    if origin == "file" and missing:
         raise ConfigError(
-            f"{flag(origin or '')} needs {' and '.join(map(flag, missing))}",
+            f"{flag(origin)} needs {' and '.join(map(flag, missing))}",
             "set the columns with texts and labels",
         )
 
@@ -83,25 +77,13 @@ def partitions(given: Mapping[str, Any]) -> Path | None:
 
 
 def _source(origin: str, options: Mapping[str, Any]) -> Source:
-    given = options[origin]
+    given, client = options[origin], options.get("client_col")
+    columns = options.get("text_col", "text"), options.get("label_col", "label")
     if origin == "file":
-        return lambda say: from_files(
-            given,
-            options["text_col"],
-            options["label_col"],
-            options.get("test_file"),
-            say,
-            options.get("client_col"),
-            options.get("encoding"),
-        )
+        test, encoding = options.get("test_file"), options.get("encoding")
+        return lambda say: from_files(given, *columns, test, say, client, encoding)
     if origin == "from_hub":
-        return lambda say: from_hub(
-            given,
-            options.get("text_col", "text"),
-            options.get("label_col", "label"),
-            say,
-            options.get("client_col"),
-        )
+        return lambda say: from_hub(given, *columns, say, client)
     if origin == "shards":
         return lambda say: corpus(*read_shards(given))
     return lambda say: read_corpus(given)

@@ -12,7 +12,6 @@ from rich.console import Console
 from flame.cli.screens.run_progress import Live, Plain, progress
 from flame.config.condition import Condition
 from flame.config.plug_in_code import code_of
-from flame.config.world import World
 from flame.errors import ConfigError
 from flame.launch.preflight.findings import Findings
 from flame.launch.preflight.run_plan import RunPlan
@@ -25,11 +24,6 @@ def has_breakpoints(conditions: Iterable[Condition]) -> bool:
     return False
 
 
-def in_one_process(world: World) -> World:
-    """Return the world without a pool, unless the user has asked for one."""
-    return world.model_copy(update={"pool": 0}) if world.pool == "auto" else world
-
-
 def for_debugger(plan: RunPlan, err: Console) -> RunPlan:
     """Return the plan for code that has a breakpoint."""
     err.print(
@@ -38,7 +32,10 @@ def for_debugger(plan: RunPlan, err: Console) -> RunPlan:
         markup=False,
         style="yellow",
     )
-    return replace(plan, worlds=[in_one_process(world) for world in plan.worlds])
+    worlds = [
+        its.model_copy(update={"pool": 0}) if its.pool == "auto" else its for its in plan.worlds
+    ]
+    return replace(plan, worlds=worlds)
 
 
 def display(condition: Condition, err: Console | None = None) -> Live | Plain:

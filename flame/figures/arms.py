@@ -123,16 +123,12 @@ class ArmSet:
                     f"figures.{name}: {error.what}",
                     "make the runs agree in that, or give the figure `mixed: true`",
                 ) from None
-        twins = next(
-            ((one, two) for one, two in combinations(arms, 2) if one.look == two.look), None
-        )
-        if twins is not None:
+        for one, two in (pair for pair in combinations(arms, 2) if pair[0].look == pair[1].look):
             raise ConfigError(
-                f"figures.{name}: arms `{twins[0].key}` and `{twins[1].key}` have the same look",
+                f"figures.{name}: arms `{one.key}` and `{two.key}` have the same look",
                 "use another `look` for one of them",
             )
-        low = next((run for run in runs if figure.needs_full and run.world.level != "full"), None)
-        if low is not None:
+        for low in (run for run in runs if figure.needs_full and run.world.level != "full"):
             raise ConfigError(
                 f"figures.{name} needs telemetry `full`, but `{low.label}` has `{low.world.level}`",
                 "run it with --level full",
@@ -197,11 +193,7 @@ def _runs(key: str, arm: Arm, figs: Figs, runs: Path) -> list[LearningRun]:
     if note := swept_seeds_note(swept, "an arm's `seeds`"):
         warn_user(note, ComparisonWarning)
     usable = its.runs if arm.seeds is None else its.runs | its.swept
-    found = {
-        seed: run
-        for (name, seed), run in sorted(usable.items(), key=lambda item: item[0])
-        if name == baseline
-    }
+    found = {seed: usable[name, seed] for name, seed in sorted(usable) if name == baseline}
     missing = [seed for seed in arm.seeds or () if seed not in found]
     if not found or missing:
         _refuse_unknown(key, arm, figs.registry, its)
@@ -247,11 +239,9 @@ def _instead(its: Own, baseline: str) -> str:
     other = its.others.get(baseline)
     taken = next((run.condition for (name, _), run in its.runs.items() if name == baseline), None)
     wanted = its.written.get(baseline) or taken
-    return (
-        f"; `{other.label}` is another condition: {apart(wanted, other)}"
-        if other and wanted
-        else ""
-    )
+    if other and wanted:
+        return f"; `{other.label}` is another condition: {apart(wanted, other)}"
+    return ""
 
 
 def _open(key: str, path: Path) -> LearningRun:

@@ -19,9 +19,10 @@ Everything is checked before anything is read or drawn.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Literal, Self
 
@@ -156,24 +157,11 @@ class Figs:
         """target: replaces the file's. Raises ConfigError for an invalid file."""
         self.path, self.folder = path, path.parent
         sections = _sections(path, target)
-        self.head = _parse(
-            Head,
-            {key: sections[key] for key in Head.model_fields if key in sections},
-            f" in {path.name}",
-        )
-        self.arms = {
-            name: _parse(Arm, block, f" in arms.{name}")
-            for name, block in self._blocks(sections, "arms")
-        }
-        self.looks = _looks(
-            {
-                name: _parse(Appearance, block, f" in looks.{name}")
-                for name, block in self._blocks(sections, "looks")
-            }
-        )
-        self.figures = {
-            name: _figure(name, block) for name, block in self._blocks(sections, "figures")
-        }
+        head = {key: sections[key] for key in Head.model_fields if key in sections}
+        self.head = _parse(Head, head, f" in {path.name}")
+        self.arms = _named(sections, "arms", partial(_parse, Arm))
+        self.looks = _looks(_named(sections, "looks", partial(_parse, Appearance)))
+        self.figures = _named(sections, "figures", _figure)
         shared = read_styles(self.head.style, self.folder, f" in the `style` of {path.name}")
         self.styles = {name: self._style(name, shared) for name in self.figures}
         self.registry = self._load_registry()
@@ -217,10 +205,6 @@ class Figs:
                 f"`{file}` not found", f"correct `experiments: FILE` in {self.path.name}"
             )
         return load(file) if file.is_file() else shipped()
-
-    @staticmethod
-    def _blocks(sections: Mapping[str, Any], name: str) -> list[tuple[str, Any]]:
-        return list(check_mapping(sections.get(name) or {}, name).items())
 
     def _check(self, name: str, figure: Family) -> None:
         """Raise ConfigError for a figure that can't be drawn."""
@@ -301,9 +285,13 @@ def _sections(path: Path, target: float | None) -> Mapping[str, Any]:
     return sections
 
 
-def _figure(name: str, block: Any) -> Family:
-    where = f" in figures.{name}"
-    fields = check_mapping(block, f"figures.{name}")
+def _named[T](sections: Mapping[str, Any], key: str, read: Callable[[Any, str], T]) -> dict[str, T]:
+    blocks = check_mapping(sections.get(key) or {}, key)
+    return {name: read(block, f" in {key}.{name}") for name, block in blocks.items()}
+
+
+def _figure(block: Any, where: str) -> Family:
+    fields = check_mapping(block, where.removeprefix(" in "))
     if "family" not in fields:
         raise ConfigError(
             f"`family` is missing{where}", f"give one of {', '.join(sorted(FAMILIES))}"

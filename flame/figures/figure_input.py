@@ -103,9 +103,14 @@ class Scene:
         return arm.name + seeds + (numbers if self.sheet.legend != "none" else "")
 
     @property
+    def runs(self) -> list[LearningRun]:
+        """Those of all arms."""
+        return [run for arm in self.arms for run in arm.runs]
+
+    @property
     def usual_metric(self) -> str:
         """The score of the server's model says nothing about personal ones."""
-        return main_metric([learned for arm in self.arms for learned in arm.runs])
+        return main_metric(self.runs)
 
     @property
     def is_in_rounds(self) -> bool:
@@ -121,7 +126,7 @@ class Scene:
     @property
     def has_full_telemetry(self) -> bool:
         """Whether all runs have recorded their passes and bytes."""
-        return all(learned.run.world.level == "full" for arm in self.arms for learned in arm.runs)
+        return all(learned.run.world.level == "full" for learned in self.runs)
 
     @property
     def reaching(self) -> str:
@@ -135,13 +140,12 @@ class Scene:
         """Return the axis label of a metric. `score` is replaced by the name of the tasks'
         score.
         """
-        runs = [learned for arm in self.arms for learned in arm.runs]
-        if name in BUILT_IN and not any(name in learned.curve for learned in runs):
+        if name in BUILT_IN and not any(name in learned.curve for learned in self.runs):
             return BUILT_IN[name]
         if name in COLUMN_TITLES:
-            of_task = " or ".join(sorted({learned.task_score for learned in runs}))
+            of_task = " or ".join(sorted({learned.task_score for learned in self.runs}))
             return COLUMN_TITLES[name].replace("{score}", of_task)
-        scores = " or ".join(sorted({learned.score for learned in runs}))
+        scores = " or ".join(sorted({learned.score for learned in self.runs}))
         if self.is_in_rounds:
             return {"score": f"test {scores}", "loss": "test loss"}.get(name, name)
         units = {"score": "fraction", "loss": "nats"} if scores == "accuracy" else {}

@@ -65,7 +65,10 @@ def make(
     """
     check_into(out)
     figs = Figs(file, wanted.target)
-    names = _choose_figures(figs, wanted.only)
+    for name in wanted.only:
+        if name not in figs.figures:
+            raise unknown("figure", name, list(figs.figures), " (--only)")
+    names = [name for name in figs.figures if not wanted.only or name in wanted.only]
     runs = wanted.runs or figs.folder / figs.head.runs
     if provide_runs is not None:
         provide_runs(figs, runs, wanted.instead)
@@ -93,19 +96,13 @@ def make(
             files = save(picture.figure, folder, name)
         for path in files:
             say(str(path))
-    (folder / "captions.md").write_text(_captions(pictures), encoding="utf-8")
+    captions = (f"**{name}**: {picture.caption}\n" for name, picture in pictures.items())
+    (folder / "captions.md").write_text("\n".join(captions), encoding="utf-8")
     (folder / "sources.json").write_bytes(
         orjson.dumps(_sources(cast, wanted), option=orjson.OPT_INDENT_2 | orjson.OPT_APPEND_NEWLINE)
     )
     _point(out / LATEST, folder)
     return folder
-
-
-def _choose_figures(figs: Figs, only: Sequence[str]) -> list[str]:
-    for name in only:
-        if name not in figs.figures:
-            raise unknown("figure", name, list(figs.figures), " (--only)")
-    return [name for name in figs.figures if not only or name in only]
 
 
 class FigureSet:
@@ -203,10 +200,6 @@ def _warnings(
                 f"figures.{name} doesn't fit: `{'`, `'.join(picture.misfits[:3])}` would overlap or"
                 " be cut off; use fewer arms or panels, shorter names, or a larger `figure.figsize`"
             )
-
-
-def _captions(pictures: dict[str, Picture]) -> str:
-    return "\n".join(f"**{name}**: {picture.caption}\n" for name, picture in pictures.items())
 
 
 def _sources(cast: ArmSet, wanted: Choice) -> dict[str, Any]:

@@ -96,14 +96,10 @@ def with_looks(arms: Mapping[str, Sequence[LearningRun]]) -> list[StyledArm]:
     """
     for name, runs in arms.items():
         one_arm(name, [each.run for each in runs])
-    keys = {
-        name: name if name in REGISTRY else runs[0].run.condition.name
-        for name, runs in arms.items()
-    }
-    unique = {
-        name: key if list(keys.values()).count(key) == 1 else name for name, key in keys.items()
-    }
-    looks = assign_looks(list(unique.values()), REGISTRY)
+    keys = [name if name in REGISTRY else runs[0].run.condition.name for name, runs in arms.items()]
+    pairs = zip(arms, keys, strict=True)
+    unique = {name: key if keys.count(key) == 1 else name for name, key in pairs}
+    looks = assign_looks(unique.values(), REGISTRY)
     rests = {name: re.sub(r" buffer_size=\d+", "", name) for name in arms}
     found = []
     for name, runs in arms.items():

@@ -9,9 +9,10 @@ import polars as pl
 
 from flame.analysis.costs.job_table import job_table
 from flame.analysis.learning_curve import with_plain_names
-from flame.analysis.run_metrics import LearningRun, without_traffic
+from flame.analysis.run_metrics import LearningRun, blanked
 from flame.config.baselines import AlgorithmWarning
 from flame.core.metric_direction import MACRO
+from flame.cumulative_costs import TRAFFIC
 from flame.errors import ConfigError, unknown
 from flame.launch.results.export_command import server_model_caveat, trained_module
 from flame.launch.results.generated_answers import answers, score_answers
@@ -101,7 +102,7 @@ class Run(ListsMembers):
         energy. The frame also has their stored names (docs/reference/glossary.md#stored-words).
         """
         learned = LearningRun(RunDir(self.path))
-        curve = learned.curve if learned.is_federated else without_traffic(learned.curve)
+        curve = learned.curve if learned.is_federated else blanked(learned.curve, TRAFFIC)
         curve = with_plain_names(curve, learned.optional_costs)
         # `pl.concat` of a classifier's old and new runs needs the same columns in the same order.
         # An old run doesn't say if it had several labels per sample, so new ones get them too:

@@ -130,13 +130,8 @@ class Alerts:
         self._closed_ns, self._stalled = line["t_ns"], False
         wall, clock = record["wall_s"], record["vclock_ns"]
         if clock is not None and wall and wall > SILENT_S and clock / 1e9 < wall:
-            yield from self._once(
-                Event(
-                    "sim_slower_than_real",
-                    root,
-                    f"{clock / 1e9:.0f} simulated seconds took {wall:.0f} s",
-                )
-            )
+            told = f"{clock / 1e9:.0f} simulated seconds took {wall:.0f} s"
+            yield from self._once(Event("sim_slower_than_real", root, told))
 
     def waited(self, root: str, line: dict[str, Any]) -> Iterator[Counted]:
         """Yield an alert if no cycle has closed for long, once for each pause."""

@@ -15,7 +15,7 @@ same telemetry again gives the same records with the same numbers.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from flame.analysis.costs.job_timelines import JOB_RECORDS
@@ -148,8 +148,10 @@ class Derivation:
                 record["work_ns"] = self._reported_work_ns(record)
             for client, amounts in self.costs.read(kind, record, stamp):
                 self._window[client].append(amounts)
-            if kind in _HANDLERS:
-                yield from _HANDLERS[kind](self, line, record)
+            if kind in HANDLED:
+                yield from getattr(self, f"_{kind}")(line, record)
+            else:
+                self._note(record)
             self.slots.read(kind, record, stamp)
 
     def _reported_work_ns(self, dispatch: Record) -> float | None:
@@ -173,11 +175,18 @@ class Derivation:
                 event = _fault_event(record)
                 self._pending.append((line["t_ns"], event._replace(path=self.path_of(event.path))))
 
-    def _meta(self, line: Record, record: Record) -> Iterator[Record]:
-        self._learn(record)
-        self.score = record.get("score") or self.score
-        self.slots.open.clear()  # a resumed run assigns again what was open
-        yield from ()
+    def _note(self, record: Record) -> None:
+        """Take a record of the server from which none follows."""
+        match record["kind"]:
+            case "run_meta":
+                self._learn(record)
+                self.score = record.get("score") or self.score
+                self.slots.open.clear()  # a resumed run assigns again what was open
+            case "selection":
+                self.selection = record
+            case "presence":
+                self.kept_out.difference_update(record["came"])
+                self.kept_out.update(record["went"])
 
     def _learn(self, record: Record) -> None:
         for node, delay in zip(record["nodes"], record.get("delays") or (), strict=False):
@@ -185,15 +194,6 @@ class Derivation:
                 self._delays[node] = delay
         if not self._has_closed:
             self._tiers = None
-
-    def _selection(self, line: Record, record: Record) -> Iterator[Record]:
-        self.selection = record
-        yield from ()
-
-    def _presence(self, line: Record, record: Record) -> Iterator[Record]:
-        self.kept_out.difference_update(record["came"])
-        self.kept_out.update(record["went"])
-        yield from ()
 
     def _resource(self, line: Record, record: Record) -> Iterator[Record]:
         self.processes[SERVER] = record
@@ -280,7 +280,7 @@ class Derivation:
         time = {"cycle": at["cycle"], "version": version, "vt": self.now, **self.spent}
         for path, metrics in nodes.items():
             self._remember(path, metrics)
-            yield self._row(line, path, metrics, time)
+            yield self._numbered("node", line, path, time | {"metrics": metrics})
         yield from self._due_events(line["t_ns"])
         yield from self._told(
             line, self.alerts.closed(ROOT, line, record, in_rounds=self.is_in_rounds)
@@ -313,7 +313,8 @@ class Derivation:
 
     def _close_lap(self, line: Record) -> Iterator[Record]:
         for path, lap in self._laps.items():
-            yield self._row(line, path, lap.value(), {"round": self._round, "complete": True})
+            row = {"round": self._round, "complete": True, "metrics": lap.value()}
+            yield self._numbered("node", line, path, row)
         self._laps.clear()
 
     def _agg_eval(self, line: Record, record: Record) -> Iterator[Record]:
@@ -393,9 +394,6 @@ class Derivation:
             rest = event.described() | {"count": count, "again": again}
             yield self._numbered("event", line, event.path, rest)
 
-    def _row(self, line: Record, path: str, metrics: Metrics, time: Record) -> Record:
-        return self._numbered("node", line, path, time | {"metrics": metrics})
-
     def _numbered(self, kind: str, line: Record, path: str, rest: Record) -> Record:
         self._seq += 1
         wall = line["t_ns"] / 1e9 if line.get("clock") == "wall" else self.wall
@@ -459,22 +457,9 @@ def _fault_event(record: Record) -> Event:
     return Event(names.get(what, what), record["node"] or ROOT, detail)
 
 
-Handler = Callable[[Derivation, Record, Record], Iterator[Record]]
-_HANDLERS: dict[str, Handler] = {
-    "run_meta": Derivation._meta,
-    "selection": Derivation._selection,
-    "presence": Derivation._presence,
-    "resource": Derivation._resource,
-    "dispatch": Derivation._dispatch,
-    "abandoned": Derivation._abandoned,
-    "accepted": Derivation._accepted,
-    "lateness": Derivation._lateness,
-    "agg_round": Derivation._agg_round,
-    "agg_eval": Derivation._agg_eval,
-    "peer": Derivation._peer,
-    "intrusion": Derivation._intrusion,
-    "fault": Derivation._fault,
-    "run_end": Derivation._run_end,
-}
-USED = frozenset({*_HANDLERS, *JOB_RECORDS, "comm", "trainer_round"})
+HANDLED = frozenset(
+    ("resource", "dispatch", "abandoned", "accepted", "lateness", "agg_round", "agg_eval")
+) | {"peer", "intrusion", "fault", "run_end"}
+"""The server's records from which others may follow. `Derivation` has a method for each."""
+USED = HANDLED.union(JOB_RECORDS, ("run_meta", "selection", "presence", "comm", "trainer_round"))
 """Kinds of telemetry that are read."""

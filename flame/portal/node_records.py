@@ -8,7 +8,7 @@ and history use the same rule. The rows of a long run are thinned (`flame.portal
 from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import asdict, replace
 from datetime import datetime
 from functools import cached_property
 from hashlib import sha1
@@ -197,7 +197,7 @@ class History:
 
     def node(self, path: str) -> Record:
         """Return what is known about a node and its children now. Raises UnknownNodeError."""
-        children, final = self.children(path), self._final() if path == ROOT else None
+        children, final = self.children(path), self.final() if path == ROOT else None
         return self._counts(path) | {
             "path": path,
             "children": [self._child(child) for child in children],
@@ -210,13 +210,10 @@ class History:
             "seq": self.last,
         }
 
-    def _final(self) -> Record | None:
+    def final(self) -> Record | None:
         """Return the row of `eval.final`, which no record has."""
-        last = (
-            last_evaluation(self.run)
-            if self.condition.eval.scores_last_model and self.run.ended
-            else {}
-        )
+        has_one = self.condition.eval.scores_last_model and self.run.ended
+        last = last_evaluation(self.run) if has_one else {}
         return self.derivation.evaluation(last) if last else None
 
     def _counts(self, path: str) -> dict[str, int]:
@@ -320,10 +317,8 @@ class History:
         only: the clients to choose from, as another run has them; empty for all.
         """
         below, jobs = self._clients(path), self.derivation.costs.jobs.all
-        now, below = (
-            round(self.derivation.now * 1e9),
-            [*filter(set(only or below).__contains__, below)],
-        )
+        now = round(self.derivation.now * 1e9)
+        below = [*filter(set(only or below).__contains__, below)]
         if len(below) > MOST_LANES:
             longest = Counter[str]()
             for job in jobs:
@@ -338,11 +333,9 @@ class History:
             part = [job for job in found if (job.freed or now) / 1e9 >= begin][:MOST_BARS]
         drawn: dict[str, list[list[Any]]] = {node: [] for node in below}
         slots: dict[int | None, Slot] = {slot.id: slot for slot in self.derivation.slots.all}
+        in_rounds = self.derivation.is_in_rounds
         for job in part:
-            slot = slots.get(job.id)
-            drawn[job.client].append(
-                drawn_job(job, slot, now, in_rounds=self.derivation.is_in_rounds)
-            )
+            drawn[job.client].append(drawn_job(job, slots.get(job.id), now, in_rounds=in_rounds))
         return {
             "jobs": drawn,
             "clients": len(self._clients(path)),
@@ -354,14 +347,17 @@ class History:
     # ---- what is run
 
     def meta(self, state: str = "GOING") -> Record:
-        """Return what a reader needs before any record.
+        """Return what a reader needs before any record. state: as for `summary`."""
+        names = [*KEYS, *(name for name in self._total(ROOT) if name.startswith(PER_CLASS))]
+        declared = {name: _declaration(name, self.derivation.score) for name in names}
+        return self.summary(state) | {"keys": declared, "libraries": self.run.libraries}
+
+    def summary(self, state: str) -> Record:
+        """Return what is run, and how it has ended.
 
         state: the run's verdict as `flame status` has it. A killed run hasn't stored one.
         """
         stored, verdict = flat_settings(self.condition), self.run.verdict
-        names = [*KEYS, *(name for name in self._total(ROOT) if name.startswith(PER_CLASS))]
-        score = self.derivation.score
-        declared = {name: _declaration(name, score) for name in names}
         if verdict is not None:
             verdict = replace(verdict, reason=shown_reason(verdict.verdict, verdict.reason))
         elif state != "GOING":
@@ -385,9 +381,7 @@ class History:
             "is_async": self.condition.loop == "async",
             "run_fp": self.run.run_fp,
             "group": sha1(" ".join(group).encode()).hexdigest()[:12],
-            "keys": declared,
             "condition": {place: _shortened(value) for place, value in stored.items()} | of_world,
-            "libraries": self.run.libraries,
             "started": self.derivation.start,
             "verdict": None if verdict is None else [verdict.verdict, verdict.reason],
             "cut_short": _why_cut_short(self.run, verdict) if verdict else None,
@@ -412,9 +406,7 @@ def summarize(run: RunDir, verdict: str) -> Record:
 
     verdict: as `flame status` has it.
     """
-    meta = History(run).meta(verdict)
-    for long in ("keys", "libraries"):
-        del meta[long]
+    meta = History(run).summary(verdict)
     return meta | {"verdict": meta["verdict"] or [verdict, ""], "outcome": _outcome(run.path)}
 
 
@@ -430,15 +422,10 @@ def _outcome(run: Path) -> str | None:
 
 
 def _declaration(name: str, score: str) -> Record:
-    key = key_of(name)
-    return {
-        "reduction": key.reduction,
-        "group": key.group,
-        "label": key.label.replace("accuracy", score.replace("_", " "))
-        if name in ("score", "held_out")
-        else key.label,
-        "unit": key.unit,
-    }
+    declared = asdict(key_of(name))
+    if name in ("score", "held_out"):
+        declared["label"] = declared["label"].replace("accuracy", score.replace("_", " "))
+    return declared
 
 
 def _values(metrics: Metrics) -> dict[str, float]:

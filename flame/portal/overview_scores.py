@@ -5,7 +5,6 @@ import orjson
 from flame.portal.derived_records import ROOT, Record
 from flame.portal.downsampling import thinned
 from flame.portal.node_records import MOST_POINTS, History
-from flame.store.files.final_scores import last_evaluation
 from flame.store.rundir import RunDir
 from flame.telemetry.reader import quick_frame
 
@@ -28,6 +27,5 @@ def read_scores(run: RunDir, state: str = "GOING") -> Record:
             score = "score" if score in metrics else score  # an algorithm's own took its place
             rows.append(derivation.evaluation(record | {"metrics": metrics}) | {"path": ROOT})
         derivation.score = score
-    last = last_evaluation(run) if run.condition.eval.scores_last_model and run.ended else {}
-    final = derivation.evaluation(last) if last else None
-    return {"meta": history.meta(state), "records": thinned(rows, MOST_POINTS), "final": final}
+    records = thinned(rows, MOST_POINTS)
+    return {"meta": history.meta(state), "records": records, "final": history.final()}

@@ -9,6 +9,7 @@ from math import prod
 
 import polars as pl
 
+from flame.analysis.costs.measured_phases import phase
 from flame.errors import ConfigError
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.storage.journal import read
@@ -92,11 +93,6 @@ def sizes_of(run: RunDir) -> tuple[dict[str, int], int]:
     with sparing_files(run.runnable.task, bool(run.condition.external)):
         facts = open_learner(run.runnable, hosted=()).facts
     return dict(facts.samples), facts.layout.size
-
-
-def phase(name: str) -> pl.Expr:
-    """Return the seconds of a phase in the column `phases`; null if it isn't there."""
-    return pl.col("phases").str.json_path_match(f"$.{name}").cast(pl.Float64)
 
 
 def _work_s() -> pl.Expr:

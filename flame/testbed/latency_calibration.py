@@ -15,13 +15,13 @@ A simulation draws each latency independently, whereas real ones come in bursts.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
+from flame.analysis.costs.measured_phases import phase
 from flame.core.time import seconds
 from flame.errors import ConfigError
 from flame.fleet.work_durations import device_delays
@@ -44,20 +44,11 @@ KINDS = (
 )
 
 Array = NDArray[np.float64]
-ALWAYS, SOMETIMES = ("queue", "compute", "hold"), ("to_device", "to_host", "encode")
-"""Phases of a job that every real run has, and those that only some have."""
-
-
-@dataclass(frozen=True, slots=True)
-class Measurements:
-    """Measured values of one or several runs.
-
-    updates: columns client, unit_s, hold_s, legs_s.
-    evals: seconds beyond the modelled duration of evaluations.
-    """
-
-    updates: pl.DataFrame
-    evals: Array
+TOOK_S = sum(
+    (phase(name).fill_null(0.0) for name in ("to_device", "to_host", "encode")),
+    phase("queue") + phase("compute") + phase("hold"),
+)
+"""From the receipt of an assignment to its update; null if that wasn't measured."""
 
 
 def make_registry(runs: Sequence[RunDir]) -> dict[str, Any]:
@@ -65,31 +56,24 @@ def make_registry(runs: Sequence[RunDir]) -> dict[str, Any]:
     runs.
     """
     _check(runs)
-    each = [_measure(run) for run in runs]
-    found = Measurements(
-        pl.concat([one.updates for one in each]), np.concatenate([one.evals for one in each])
-    )
-    if found.updates.height < MIN_UPDATES:
+    updates = pl.concat(map(_updates, runs))
+    evaluations = np.concatenate([*map(_evaluations, runs)])
+    if updates.height < MIN_UPDATES:
         raise ConfigError(
-            f"{found.updates.height} updates were measured, but {MIN_UPDATES} are needed",
+            f"{updates.height} updates were measured, but {MIN_UPDATES} are needed",
             "use longer runs, or several",
         )
-    columns = {name: found.updates[name].to_numpy() for name in ("legs_s", "hold_s")}
+    columns = {name: updates[name].to_numpy() for name in ("legs_s", "hold_s")}
+    columns |= {"eval_s": evaluations} if evaluations.size else {}
     return {
-        "clients": _clients(runs[0], found.updates),
-        "latency": {
-            **{name: _quantiles(values) for name, values in columns.items()},
-            **({"eval_s": _quantiles(found.evals)} if found.evals.size else {}),
-        },
+        "clients": _clients(runs[0], updates),
+        "latency": {name: _quantiles(values) for name, values in columns.items()},
         "measured": {
             "runs": [run.label for run in runs],
             "run_fp": runs[0].run_fp,
-            "updates": found.updates.height,
-            "evaluations": found.evals.size,
-            "mean_s": {
-                **{name: float(values.mean()) for name, values in columns.items()},
-                **_mean("eval_s", found.evals),
-            },
+            "updates": updates.height,
+            "evaluations": evaluations.size,
+            "mean_s": {name: float(values.mean()) for name, values in columns.items()},
         },
     }
 
@@ -131,7 +115,8 @@ def check_measurable(run: RunDir) -> None:
         )
 
 
-def _measure(run: RunDir) -> Measurements:
+def _updates(run: RunDir) -> pl.DataFrame:
+    """Return client, unit_s, hold_s and legs_s of each update."""
     run.telemetry.load(*KINDS)
     frame = run.telemetry.frame
     sent = pl.col("stamp_ns") if run.condition.pacing == "relative" else pl.col("_t_ns")
@@ -140,7 +125,7 @@ def _measure(run: RunDir) -> Measurements:
         for kind in ("trainer_round", "dispatch", "accepted", "lateness")
     }
     parts = [
-        first["trainer_round"].select("id", "trainer", took_s=_phases()),
+        first["trainer_round"].select("id", "trainer", took_s=TOOK_S),
         first["dispatch"].select("id", "due_ns", asked_s=(pl.col("due_ns") - sent) / 1e9),
         first["accepted"].select("id", stamp_ns=pl.col("interval_ns").list.last()),
         first["lateness"].select("id", "late_s", released_ns="_t_ns"),
@@ -164,23 +149,7 @@ def _measure(run: RunDir) -> Measurements:
     )
     # A run that is behind shortens its waits to catch up, which makes no device faster.
     rows = rows.with_columns(unit_s=(pl.col("took_s") / count).clip(modelled))
-    return Measurements(
-        rows.select("trainer", "unit_s", "hold_s", "legs_s").drop_nulls(), _evaluations(run)
-    )
-
-
-def _phases() -> pl.Expr:
-    """Return the seconds from the receipt of an assignment to its update; null if they weren't
-    measured.
-    """
-    spans = {
-        name: pl.col("phases").str.json_path_match(f"$.{name}").cast(pl.Float64)
-        for name in (*ALWAYS, *SOMETIMES)
-    }
-    return sum(
-        (span if name in ALWAYS else span.fill_null(0.0) for name, span in spans.items()),
-        pl.lit(0.0),
-    )
+    return rows.select("trainer", "unit_s", "hold_s", "legs_s").drop_nulls()
 
 
 def _undisturbed_updates(
@@ -208,27 +177,14 @@ def _evaluations(run: RunDir) -> Array:
 
 def _clients(run: RunDir, updates: pl.DataFrame) -> dict[str, Any]:
     """Return the measured delay of each client; the modelled one if it sent no updates."""
-    took = {
-        node: (median, n)
-        for node, median, n in (
-            updates.group_by("trainer").agg(pl.col("unit_s").median(), n=pl.len()).iter_rows()
-        )
-    }
-    modelled = device_delays(run.runnable)
+    medians = updates.group_by("trainer").agg(pl.col("unit_s").median(), n=pl.len())
+    took, clients = medians.rows_by_key("trainer", unique=True), {}
     factor = run.condition.delays.factor
-    return {
-        node: {
-            "delay": took.get(node, (delay, 0))[0] * factor,
-            "modelled": delay * factor,
-            "n": took.get(node, (delay, 0))[1],
-        }
-        for node, delay in modelled.items()
-    }
+    for node, delay in device_delays(run.runnable).items():
+        measured, count = took.get(node, (delay, 0))
+        clients[node] = {"delay": measured * factor, "modelled": delay * factor, "n": count}
+    return clients
 
 
 def _quantiles(values: Array) -> list[float]:
     return [round(float(value), 9) for value in np.quantile(values, np.linspace(0, 1, STEPS + 1))]
-
-
-def _mean(name: str, values: Array) -> dict[str, float]:
-    return {name: float(values.mean())} if values.size else {}

@@ -6,13 +6,14 @@ import numpy as np
 import polars as pl
 from scipy.optimize import least_squares
 
+from flame.analysis.costs.measured_phases import phase
 from flame.config.fleet.delays import tokens_of
 from flame.config.free_runs import INSTANT_S
 from flame.config.testbed import Server, SlowStart, Testbed, Work, Worker
 from flame.errors import ConfigError
 from flame.methods.algorithm import Algorithm
 from flame.store.rundir import RunDir
-from flame.testbed.job_timeline import AT, Timeline, phase, read_timeline, sizes_of
+from flame.testbed.job_timeline import AT, Timeline, read_timeline, sizes_of
 from flame.testbed.link_fit import Array, fit_links
 
 MIN_UPDATES = 30

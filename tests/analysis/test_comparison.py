@@ -75,11 +75,11 @@ def test_a_row_has_the_means_of_its_seeds(folder: Path) -> None:
     for row, group in zip(table.iter_rows(named=True), arms.values(), strict=True):
         assert row["sustained"] == pytest.approx(sum(each.sustained() or 0 for each in group) / 2)
         assert row["worst"] == min(each.sustained() or 0 for each in group)
-        assert row["passes"] == sum(each.spent().passes or 0 for each in group) / 2
+        assert row["passes"] == sum(each.whole_cost.passes or 0 for each in group) / 2
         assert row[f"reached_{target:g}"] == 2
         assert (
             row[f"passes_to_{target:g}"]
-            == sum(each.cost_to(target).passes or 0 for each in group) / 2
+            == sum(each.to_reach(target, "passes") or 0 for each in group) / 2
         )
         assert (row["reached_1.01"], row["passes_to_1.01"], row["time_s_to_1.01"]) == (
             0,
@@ -171,7 +171,7 @@ def test_a_summary_is_json_and_has_the_verdict(plain: LearningRun) -> None:
     told = orjson.loads(orjson.dumps(summary(plain, (0.1, 1.01))))
     assert told["verdict"]["verdict"] == "COMPLETED"
     assert told["score"]["sustained"] == plain.sustained()
-    assert told["spent"]["passes"] == plain.spent().passes
+    assert told["spent"]["passes"] == plain.whole_cost.passes
     assert [each["passes"] is None for each in told["to_target"]] == [False, True]
     assert sum(told["utilisation"].values()) == pytest.approx(1)
     assert sum(each["closes"] for each in told["commit_reasons"]) == 25

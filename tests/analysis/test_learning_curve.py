@@ -47,15 +47,7 @@ def test_a_score_is_sustained_over_a_hundred_commits_or_a_third(
 
 def test_a_collapsed_run_has_a_peak_but_no_sustained_score() -> None:
     fallen = of([0.2, 0.8, 0.84, 0.25, 0.25, 0.25])
-    assert (
-        learning_curve.peak(fallen),
-        learning_curve.sustained_score(fallen),
-        learning_curve.last(fallen),
-    ) == (
-        0.84,
-        0.25,
-        0.25,
-    )
+    assert (learning_curve.peak(fallen), learning_curve.sustained_score(fallen)) == (0.84, 0.25)
 
 
 def test_values_that_are_not_finite_give_no_sustained_score_and_no_drop() -> None:
@@ -70,19 +62,19 @@ def test_an_empty_curve_has_no_values() -> None:
     assert (
         learning_curve.window(empty),
         learning_curve.peak(empty),
-        learning_curve.last(empty),
         learning_curve.sustained_score(empty),
         learning_curve.loss_drop(empty),
     ) == (
         0,
-        *[None] * 4,
+        *[None] * 3,
     )
-    assert learning_curve.cost_to(empty, 0.0, "stamp_ns") is None
+    assert learning_curve.first_at_score(empty, 0.0) == {}
 
 
 def test_a_score_is_reached_at_the_first_evaluation_at_or_over_it() -> None:
     table = of([0.1, 0.5, 0.4, 0.6])
-    assert [learning_curve.cost_to(table, target, "stamp_ns") for target in (0.5, 0.55, 0.61)] == [
+    rows = [learning_curve.first_at_score(table, target) for target in (0.5, 0.55, 0.61)]
+    assert [row.get("stamp_ns") for row in rows] == [
         2 * 10**9,
         4 * 10**9,
         None,

@@ -4,8 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from flame.analysis.costs.learning_efficiency import cost_to, productivity, ratio
-from flame.analysis.run_metrics import NOTHING, LearningRun
+from flame.analysis.costs.learning_efficiency import costs_to, productivity, ratio
+from flame.analysis.costs.ledger import CostLedger
+from flame.analysis.run_metrics import NOTHING, CostSoFar, LearningRun
 from flame.config import Condition, World
 from flame.launch.run import run as run_flame
 from flame.store.rundir import RunDir
@@ -16,9 +17,12 @@ from tests.analysis.conftest import PLAIN, records
 def test_the_curve_agrees_with_what_was_spent_by_then(plain: LearningRun) -> None:
     last_closes = plain.rounds.unique("stamp_ns", keep="last").filter("committed")
     assert last_closes.height > 2
+    totals = CostLedger(plain.run, plain.rounds).totals()
     for version in last_closes["model_version"]:
         row = plain.curve.filter(version=version + 1).row(0, named=True)
-        spent = plain.spent(row["stamp_ns"])
+        spent = CostSoFar.of(
+            totals.filter(plain.rounds["stamp_ns"] <= row["stamp_ns"]).to_dicts()[-1]
+        )
         assert (spent.passes, spent.down, spent.up) == (
             row["passes"],
             row["down_bytes"],
@@ -54,7 +58,7 @@ def test_without_full_telemetry_costs_are_absent_and_not_zero(
     assert low.curve.height
     for name in ("passes", "down_bytes", "up_bytes", "bytes", "compute_s"):
         assert low.curve[name].null_count() == low.curve.height
-    assert low.spent() == NOTHING
+    assert low.whole_cost == NOTHING
     assert low.curve["uploads"].null_count() == 0
     gain = productivity(low)
     assert (gain.per_million_passes, gain.per_gb, gain.per_compute_h) == (None, None, None)
@@ -100,6 +104,6 @@ def test_a_ratio_without_costs_is_absent() -> None:
 
 def test_a_target_that_was_never_reached_has_no_cost(plain: LearningRun) -> None:
     score = max(plain.evaluations["score"])
-    near, never = cost_to(plain, [score, 1.01]).rows(named=True)
+    near, never = (costs_to(plain, target, "score") for target in (score, 1.01))
     assert near["passes"] == plain.curve.filter(score=score)["passes"][0] > 0
     assert list(never.values()) == [1.01, None, None, None, None]

@@ -90,14 +90,14 @@ def test_measures_are_those_of_the_run(registry: Experiments, runs: Path, measur
         value = swept(registry, "steps", runs, AXES, measure, 0.2)["value"][0]
     found = next(iter(sorted(runs.iterdir())))
     learned = LearningRun(RunDir(found))
-    at = learned.reached(0.2)
+    at = learned.reaching(0.2).row.get("stamp_ns")
     expected = {
         "sustained": learned.sustained(),
         "peak": learned.peak(),
         "loss_drop": learned.loss_drop(),
         "time_to": at / 1e9 if at else None,
-        "passes_to": learned.cost_to(0.2).passes,
-        "bytes_to": learned.cost_to(0.2).both,
+        "passes_to": learned.to_reach(0.2, "passes"),
+        "bytes_to": learned.to_reach(0.2, "bytes"),
     }
     assert value == pytest.approx(expected[measure])
 

@@ -124,7 +124,7 @@ def test_bars_show_means_and_mark_targets_that_were_not_reached(
             for name, target in (("near", 0.34), ("far", 1))
         }
     )
-    costs = [each.cost_to(0.34).passes for each in runs(home, "fwdllm")]
+    costs = [each.to_reach(0.34, "passes") for each in runs(home, "fwdllm")]
     known = [cost for cost in costs if cost is not None]
     assert known
     picture = drawn(file, "near")

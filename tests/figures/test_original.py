@@ -5,7 +5,7 @@ import pytest
 import yaml
 from typer.testing import CliRunner
 
-from flame.analysis.learning_curve import cost_to
+from flame.analysis.learning_curve import first_at_score
 from flame.cli import app
 from flame.figures.figure_input import Style
 from tests.figures.reading import drawn
@@ -37,7 +37,8 @@ def test_a_weight_below_one_gives_an_exponential_average(figs):
 
 def test_a_target_is_reached_at_the_end_of_its_window():
     curve = pl.DataFrame({"score": [0.9, 0.1, 0.9, 0.9, None, 0.9, 0.8, 0.9], "stamp_ns": range(8)})
-    assert [cost_to(curve, 0.8, "stamp_ns", window) for window in (1, 2, 3, 4, 20)] == [
+    rows = [first_at_score(curve, 0.8, window) for window in (1, 2, 3, 4, 20)]
+    assert [row.get("stamp_ns") for row in rows] == [
         0,
         3,
         7,

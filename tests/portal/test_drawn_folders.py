@@ -6,6 +6,7 @@ import re
 import shutil
 import warnings
 from random import Random
+from urllib.request import urlopen
 
 import pytest
 from starlette.testclient import TestClient
@@ -200,3 +201,14 @@ def test_the_legend_of_a_folder_has_the_cells_of_its_table(stock, tmp_path, brow
     assert (seeds, diverged) == ("1", "-")
     assert legend == [f"fedavg seed 2: {float(score):g}", "too fast, mean of 2: -"]
     assert [note for note in table.notes if note not in notes] == []
+
+
+def test_the_list_has_a_renamed_run_as_the_table_does(stock, tmp_path):
+    shutil.copytree(min(stock.glob("*_other_*")), tmp_path / "runs" / "my best run")
+    with (
+        serving(tmp_path / "runs") as (address, _),
+        urlopen(address.replace("/?", "/runs?"), timeout=EVENT_S) as answer,
+    ):
+        (entry,) = json.load(answer)["runs"]
+    score = read_results(tmp_path / "runs").table().frame["score_mean"].item()
+    assert (entry["run"], entry["values"]["score"]) == ("my best run", score)

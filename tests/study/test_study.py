@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 import flame
 from flame.analysis.comparison import comparison
-from flame.analysis.costs.learning_efficiency import cost_to
+from flame.analysis.costs.learning_efficiency import costs_to
 from flame.analysis.tuning.best_settings import Standing, ranks
 from flame.cli import app
 from flame.config.experiments import load
@@ -221,7 +221,7 @@ def test_a_target_is_one_of_personal_models():
     row = comparison(arms, [target]).row(0, named=True)
     assert (row[f"reached_{target:g}"], row[f"time_s_to_{target:g}"]) == (1, time)
     assert (row["targets_of"], row["held_out"]) == ("held_out", curve["held_out"][-1])
-    assert cost_to(arms["ditto"][0], [target])["time_s"][0] == time
+    assert costs_to(arms["ditto"][0], target, "held_out")["time_s"] == time
 
 
 def test_settings_go_across_with_the_best_in_bold():

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
-from flame.cli.screens.calibration import residuals
+from flame.cli.screens.calibration import table
 from flame.config import World
 from flame.config.latency import Law
 from flame.config.registry import delays
@@ -161,7 +161,12 @@ def test_residuals_list_each_statistical_rung(real: RunDir, tmp_path: Path) -> N
         ]
     )
     before, after = (check(RunPair(RunDir(real.path), sim), few) for sim in sims)
-    rows = {row["id"]: row for row in residuals(before, after)}
+    lines = zip(*(column.cells for column in table(before, after).columns), strict=True)
+    rows = {name.split()[0]: cells for name, _, _, *cells in lines}
     assert rows.keys() == {"K3b", "U3", "W1"}
-    assert rows["K3b"]["before"] == before.of("K3b").finding.effect > rows["K3b"]["after"]
-    assert rows["K3b"]["verdicts"] == (before.of("K3b").verdict, after.of("K3b").verdict)
+    without, calibrated = before.of("K3b"), after.of("K3b")
+    assert without.finding.effect > calibrated.finding.effect
+    *effects, verdicts = rows["K3b"]
+    assert effects == [f"{each.finding.effect:.3f}" for each in (without, calibrated)]
+    assert verdicts.startswith(without.verdict)
+    assert verdicts.endswith(calibrated.verdict)

@@ -47,7 +47,7 @@ def main() -> None:
         condition = condition_of(site, FEATURES, updates=UPDATES, buffer_size=2, concurrency=2)
         wanted[folder / f"{mbit}"] = site, condition
     runs = run_all(wanted, len(wanted)).values()
-    print(markdown(pl.DataFrame(map(row, RATES, runs, strict=True)), 3))
+    print(markdown(pl.DataFrame(map(row, RATES, runs, strict=True))))
 
 
 if __name__ == "__main__":

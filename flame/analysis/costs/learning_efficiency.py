@@ -4,12 +4,10 @@ The loss drop goes from the first model to the last evaluation (`LearningRun.los
 costs are those of that evaluation. Compute hours are measured, so they depend on the device.
 """
 
-from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 
-import polars as pl
-
-from flame.analysis.run_metrics import LearningRun, main_metric
+from flame.analysis.run_metrics import LearningRun
 
 HOUR = 3600.0
 
@@ -50,26 +48,13 @@ def _over(value: float | None, unit: float) -> float | None:
     return None if value is None else value / unit
 
 
-def cost_to(learned: LearningRun, targets: Sequence[float]) -> pl.DataFrame:
-    """Return a row per target score: time_s, passes, bytes and compute_h until it was first
-    reached; null if it never was.
-    """
-    metric = main_metric([learned])
-    rows = [
-        {
-            "target": target,
-            "time_s": learned.to_reach(target, "time", metric),
-            "passes": learned.to_reach(target, "passes", metric),
-            "bytes": learned.to_reach(target, "bytes", metric),
-            "compute_h": _over(learned.to_reach(target, "compute", metric), HOUR),
-        }
-        for target in targets
-    ]
-    kinds = {
-        "target": pl.Float64(),
-        "time_s": pl.Float64(),
-        "passes": pl.Int64(),
-        "bytes": pl.Int64(),
-        "compute_h": pl.Float64(),
+def costs_to(learned: LearningRun, target: float, metric: str) -> dict[str, float | None]:
+    """Return time_s, passes, bytes and compute_h until a score was first reached, if it was."""
+    cost = partial(learned.to_reach, target, metric=metric)
+    return {
+        "target": target,
+        "time_s": cost("time"),
+        "passes": cost("passes"),
+        "bytes": cost("bytes"),
+        "compute_h": _over(cost("compute"), HOUR),
     }
-    return pl.DataFrame(rows, schema=kinds)

@@ -25,6 +25,7 @@ from numpy.typing import NDArray
 
 from flame.analysis.costs.job_table import COUNTED
 from flame.analysis.costs.job_timelines import jobs_of
+from flame.analysis.costs.measured_phases import phase
 from flame.cumulative_costs import BYTES, COSTS, CumulativeCost, share_of_passes
 from flame.store.rundir import RunDir
 from flame.telemetry.columns import schema
@@ -136,14 +137,13 @@ class CostLedger:
         messages = messages.with_columns(COUNTED)
         is_new = messages["payload"] != RESEND
         down, up = (is_new & (messages["direction"] == way) for way in ("down", "up"))
-        compute_s = pl.col("phases").str.json_path_match("$.compute").cast(pl.Float64)
         dropped = _in_own_cycles(stragglers, stragglers["dropped"])
         flat = (name for name, dtype in schema("dispatch").items() if not dtype.is_nested())
         sent = self._frame("dispatch", *flat)
         handled = self._handled(sent, dropped.amounts("id").to_numpy())
         added = pl.col("server_bytes", "unreported_passes", *UNREPORTED_TRAFFIC.values())
         closes = self._closes.with_columns(added.fill_null(0))
-        arrived = _in_cycles(work.with_columns(compute_s=compute_s), handled)
+        arrived = _in_cycles(work.with_columns(compute_s=phase("compute")), handled)
         return {
             "agg_round": _in_own_cycles(_with_likely_passes(closes, arrived)),
             "dispatch": _in_own_cycles(sent),

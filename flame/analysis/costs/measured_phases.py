@@ -3,8 +3,6 @@
 A simulation measures what it computes, not what it models.
 """
 
-from collections.abc import Iterator
-
 import orjson
 import polars as pl
 
@@ -14,20 +12,25 @@ SOURCES = {"client": "trainer_round", "server": "agg_round"}
 SCHEMA = {"who": pl.String(), "phase": pl.String(), "seconds": pl.Float64()}
 
 
+def phase(name: str) -> pl.Expr:
+    """Return the seconds of a phase in the column `phases`; null if it isn't there."""
+    return pl.col("phases").str.json_path_match(f"$.{name}").cast(pl.Float64)
+
+
 def phase_seconds(run: RunDir) -> pl.DataFrame:
     """Return who, phase and seconds of each measured phase; of the whole run, if there are no
     others.
     """
-    rows = [(who, phase, took) for who, kind in SOURCES.items() for phase, took in _of(run, kind)]
+    rows = [
+        (who, *measured)
+        for who, kind in SOURCES.items()
+        for text in run.telemetry.frame(kind)["phases"].drop_nulls()
+        for measured in orjson.loads(text).items()
+    ]
     if not rows:
         steps = run.telemetry.frame("step_timing").select("function", "duration_s")
         rows = [("run", function, took) for function, took in steps.iter_rows()]
     return pl.DataFrame(rows, schema=SCHEMA, orient="row")
-
-
-def _of(run: RunDir, kind: str) -> Iterator[tuple[str, float]]:
-    for text in run.telemetry.frame(kind)["phases"].drop_nulls():
-        yield from orjson.loads(text).items()
 
 
 def phases(run: RunDir) -> pl.DataFrame:

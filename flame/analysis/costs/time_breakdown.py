@@ -20,6 +20,7 @@ import polars as pl
 
 from flame.analysis.availability import Stretch, available, clip, common, length
 from flame.analysis.costs.job_timelines import TimedJob, jobs_of
+from flame.analysis.costs.measured_phases import phase
 from flame.analysis.statistics import Distribution
 from flame.config.condition import Condition
 from flame.config.policy_changes import stored_by_cycle
@@ -134,11 +135,8 @@ def _modelled_server_share(run: RunDir, end: int) -> float | None:
 
 
 def _measured_server_share(run: RunDir) -> float | None:
-    phases = run.telemetry.frame("agg_round", "phases")["phases"]
-    work, wait = (
-        float(phases.str.json_path_match(f"$.{name}").cast(pl.Float64).sum())
-        for name in ("work", "wait")
-    )
+    closes = run.telemetry.frame("agg_round", "phases")
+    work, wait = (float(closes.select(phase(name).sum()).item()) for name in ("work", "wait"))
     return work / (work + wait) if work + wait else None
 
 
@@ -189,8 +187,8 @@ def _turn(condition: Condition) -> pl.Expr:
     """Return what is equal for the assignments that follow from one choice of a cohort."""
     phases = stored_by_cycle(condition)
     turn = pl.lit(None, pl.Int64)
-    for first_cycle, phase in sorted(phases.items()):
-        every = getattr(phase.select, "every", None) if phase.select.type == "random" else None
+    for first_cycle, then in sorted(phases.items()):
+        every = getattr(then.select, "every", None) if then.select.type == "random" else None
         commits = 1 if every == "commit" else every
         if isinstance(commits, int):
             own = pl.col("model_version") // commits

@@ -8,9 +8,6 @@ from flame.analysis.costs.job_table import COUNTED
 from flame.analysis.costs.ledger import RESEND
 from flame.store.rundir import RunDir
 
-WEIGHTS = ("full",)
-"""Kinds of payload that contain all weights."""
-
 
 def by_kind(run: RunDir) -> pl.DataFrame:
     """Return a row per direction and kind: messages, bytes, and mean size."""
@@ -33,12 +30,8 @@ def sent_weights(run: RunDir) -> pl.DataFrame:
         .unique("id")
         .with_columns(COUNTED)
     )
-    assigns = (
-        run.telemetry.frame("dispatch")
-        .sort("_seq")
-        .select("id", "trainer", "model_version", "payload", "stamp_ns")
-    )
-    sent = assigns.filter(pl.col("payload").is_in(WEIGHTS)).join(
+    assigns = run.telemetry.frame("dispatch").sort("_seq").filter(payload="full")
+    sent = assigns.select("id", "trainer", "model_version", "payload", "stamp_ns").join(
         sizes.select("id", "message_bytes"), on="id", maintain_order="left"
     )
     before = pl.col("model_version").shift(1).over("trainer")

@@ -11,7 +11,7 @@ from flame.system.quoting import markdown_cell
 ABSENT = "-"
 
 
-def markdown(table: pl.DataFrame, digits: int = 4) -> str:
+def markdown(table: pl.DataFrame) -> str:
     """Format a table as Markdown. Missing values are `-`."""
     with pl.Config(
         tbl_formatting="MARKDOWN",
@@ -24,25 +24,16 @@ def markdown(table: pl.DataFrame, digits: int = 4) -> str:
         float_precision=None,
         tbl_cell_numeric_alignment="RIGHT",
     ):
-        return str(
-            pl.DataFrame([_text(each, digits).alias(markdown_cell(each.name)) for each in table])
-        )
+        return str(pl.DataFrame([_text(each).alias(markdown_cell(each.name)) for each in table]))
 
 
-def _text(column: pl.Series, digits: int) -> pl.Series:
-    """Format numbers with so many significant digits."""
+def _text(column: pl.Series) -> pl.Series:
+    """Format numbers with four significant digits."""
     if column.dtype == pl.String:
         column = column.map_elements(markdown_cell, pl.String)
     if not column.dtype.is_float():
         return column.cast(pl.String).fill_null(ABSENT) if column.null_count() else column
-    texts = [
-        ABSENT
-        if value is None
-        else f"{value:.0f}"
-        if abs(value) >= 10 ** (digits - 1)
-        else f"{value:.{digits}g}"
-        for value in column
-    ]
+    texts = [ABSENT if x is None else format(x, ".0f" if abs(x) >= 1000 else ".4g") for x in column]
     return pl.Series(column.name, texts, pl.String)
 
 
@@ -58,8 +49,7 @@ def into(folder: Path) -> Path:
 
 def check_into(folder: Path) -> None:
     """Raise ConfigError if the folder couldn't be created or written to."""
-    fault = why_not_writable(folder, "--out")
-    if fault is not None:
+    if fault := why_not_writable(folder, "--out"):
         raise fault
 
 

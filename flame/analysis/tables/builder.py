@@ -208,25 +208,16 @@ def make_table(
 
     maker = ColumnMaker(arms, references, budget)
     measures = [maker.last_value(name, column) for name, column in finals.items()]
-    notes, shown = (
-        [*notes, *notes_on_baselines(runs), *tuning_notes(arms)],
-        [*finals.values(), *limited],
-    )
-    for label, arm in zip(labels, arms, strict=True):
-        notes += budget.notes(row_name(label), arm) if budget else ()
-    notes += [
-        *notes_on_endings(arms, labels),
-        *note_on_last_model(observed),
-    ]
+    names, labelled = [*map(row_name, labels)], [*zip(arms, labels, strict=True)]
+    notes = [*notes, *notes_on_baselines(runs), *tuning_notes(arms)]
+    shown = [*finals.values(), *limited]
+    for name, arm in zip(names, arms, strict=True):
+        notes += budget.notes(name, arm) if budget else ()
+    notes += [*notes_on_endings(labelled), *note_on_last_model(observed)]
     if any(not (budget and is_in_curves(column, runs)) for column in finals.values()):
         notes += note_on_stops(observed)
-    notes += [
-        *note_on_work(arms, labels),
-        *note_on_rates(arms, labels),
-        *note_on_fine_tuning(arms, labels),
-        *notes_on_extremes(arms, labels),
-    ]
-    names = [*map(row_name, labels)]
+    for note_on in (note_on_work, note_on_rates, note_on_fine_tuning, notes_on_extremes):
+        notes += note_on(labelled)
     notes += [*notes_on_twins(names, arms), *note_on_cohorts(names, arms, references)]
     notes += note_on_one_class(names, arms)
     named = zip(names, arms, strict=True)

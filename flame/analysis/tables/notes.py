@@ -36,6 +36,10 @@ RATE = "method.lr"
 FINE_TUNING = [f"fine_tune.{name}" for name in ("epochs", "steps", "lr", "batch_size", "only")]
 
 
+Rows = Sequence[tuple[Sequence[OpenedRun], Mapping[str, Any]]]
+"""The runs of each row, and the cells that name it."""
+
+
 def notes_on_metrics(
     runs: Sequence[OpenedRun],
     metrics: Sequence[str],
@@ -57,8 +61,8 @@ def notes_on_metrics(
     reaching = main_metric(runs)
     if target is not None and reaching != "score":
         notes.append(f"the target is one of {heading(reaching, runs)[0]}, for all rows")
-    if tuned := [run.settings["baseline"] for run in runs if run.settings.get("fine_tune.who")]:
-        notes.append(f"{', '.join(dict.fromkeys(tuned))}: times and costs leave out fine-tuning")
+    if tuned := _names(run for run in runs if run.settings.get("fine_tune.who")):
+        notes.append(f"{tuned}: times and costs leave out fine-tuning")
     of_classes = [name for name in metrics if name in (*MACRO, "mcc", "f1")]
     notes += [
         f"some runs lack `{name}`, which flame records since release 0.10"
@@ -107,7 +111,7 @@ def _on_best_validation(runs: Sequence[OpenedRun]) -> Iterator[str]:
             " personal models also need `eval.held_out`"
         )
     personal = (run for run in evaluated if run.is_personal and run.score_name == run.task_score)
-    names = ", ".join(dict.fromkeys(run.settings["baseline"] for run in personal))
+    names = _names(personal)
     if names and metric == "score":
         yield f"{names}: `{AT_BEST_VALIDATION}` is of personal models, on their held-out samples"
     if repeats_test_values(runs, "validation_score"):
@@ -118,7 +122,7 @@ def _personal_models(runs: Sequence[OpenedRun], others: Sequence[str]) -> list[s
     personal = [run for run in runs if run.is_personal and not run.has_personal_layers]
     if not personal:
         return []
-    names = ", ".join(dict.fromkeys(run.settings["baseline"] for run in personal))
+    names = _names(personal)
     remedy = "report `held_out`"
     also = ", as is any target" if main_metric(runs) == "score" else ""
     if not all("held_out" in run.curve.columns for run in personal):
@@ -131,12 +135,8 @@ def _personal_models(runs: Sequence[OpenedRun], others: Sequence[str]) -> list[s
 
 
 def notes_on_baselines(runs: Sequence[OpenedRun]) -> list[str]:
-    notes = baseline_notes()
-    return [
-        f"{name}: {notes[name]}"
-        for name in dict.fromkeys(run.baseline for run in runs)
-        if name in notes
-    ]
+    notes, names = baseline_notes(), dict.fromkeys(run.baseline for run in runs)
+    return [f"{name}: {notes[name]}" for name in names if name in notes]
 
 
 def starts_at(run: OpenedRun, target: float, metric: str) -> bool:
@@ -147,22 +147,17 @@ def starts_at(run: OpenedRun, target: float, metric: str) -> bool:
     return any(run.sign_of(metric) * (score - target) >= 0 for score in scores)
 
 
-def note_on_work(
-    arms: Sequence[Sequence[OpenedRun]], labels: Sequence[Mapping[str, Any]]
-) -> list[str]:
+def note_on_work(rows: Rows) -> list[str]:
     """Say if arms differ in how much their clients train, unless a column shows that."""
     works = [
-        {
-            key: value
-            for key, value in arm[0].settings.items()
-            if value and LOCAL_WORK.fullmatch(key)
-        }
-        for arm in arms
+        {key: value for key, value in run.settings.items() if value and LOCAL_WORK.fullmatch(key)}
+        for (run, *_), _ in rows
     ]
-    hidden = {key for work, label in zip(works, labels, strict=True) for key in work.keys() - label}
+    labelled = [*zip(rows, works, strict=True)]
+    hidden = {key for (_, label), work in labelled for key in work.keys() - label}
     keys = sorted(key for key in hidden if len({as_text(work.get(key)) for work in works}) > 1)
     names = defaultdict(list)
-    for arm, label, work in zip(arms, labels, works, strict=True):
+    for (arm, label), work in labelled:
         words = describe(work, keys).replace("method.", "") or "no such setting"
         name = [label.get("run_set"), label.get("name", arm[0].settings["baseline"])]
         names[words].append(" ".join(filter(None, name)))
@@ -170,12 +165,10 @@ def note_on_work(
     return [f"local work differs: {'; '.join(groups)}"] if keys else []
 
 
-def note_on_fine_tuning(
-    arms: Sequence[Sequence[OpenedRun]], labels: Sequence[Mapping[str, Any]]
-) -> list[str]:
+def note_on_fine_tuning(rows: Rows) -> list[str]:
     """Say if the arms that fine-tune do so differently, unless a column shows that."""
     names = defaultdict(list)
-    for (run, *_), label in zip(arms, labels, strict=True):
+    for (run, *_), label in rows:
         if run.settings.get("fine_tune.who"):
             given = {key: run.settings[key] for key in FINE_TUNING if run.settings.get(key)}
             if "fine_tune.steps" not in given:
@@ -186,29 +179,29 @@ def note_on_fine_tuning(
     return [f"fine-tuning differs: {'; '.join(groups)}"] if len(groups) > 1 else []
 
 
-def note_on_rates(
-    arms: Sequence[Sequence[OpenedRun]], labels: Sequence[Mapping[str, Any]]
-) -> list[str]:
+def note_on_rates(rows: Rows) -> list[str]:
     """Name the clients' learning rates if they differ, unless a column or the tuning does."""
-    rows, is_hidden = defaultdict(list), False
-    for (run, *_), label in zip(arms, labels, strict=True):
+    by_rate, is_hidden = defaultdict(list), False
+    for (run, *_), label in rows:
         if (rate := run.settings.get(RATE)) is not None:
-            rows[as_text(rate)].append(row_name(label))
+            by_rate[as_text(rate)].append(row_name(label))
             is_hidden |= RATE not in (*label, *(run.winner.tuned if run.winner else ()))
-    groups = [f"{rate} in {', '.join(names)}" for rate, names in rows.items()]
-    return [f"`{RATE}` differs: {'; '.join(groups)}"] if is_hidden and len(rows) > 1 else []
+    groups = [f"{rate} in {', '.join(names)}" for rate, names in by_rate.items()]
+    return [f"`{RATE}` differs: {'; '.join(groups)}"] if is_hidden and len(by_rate) > 1 else []
+
+
+def _names(runs: Iterable[OpenedRun]) -> str:
+    return ", ".join(dict.fromkeys(run.settings["baseline"] for run in runs))
 
 
 def row_name(label: Mapping[str, Any]) -> str:
     return " ".join(as_text(cell) for cell in label.values() if cell != ABSENT)
 
 
-def notes_on_extremes(
-    arms: Sequence[Sequence[OpenedRun]], labels: Sequence[Mapping[str, Any]]
-) -> list[str]:
+def notes_on_extremes(rows: Rows) -> list[str]:
     """Say if a row rests on few clients, or on one round. A note quotes the first such run."""
     found = defaultdict[str, list[str]](list)
-    for arm, label in zip(arms, labels, strict=True):
+    for arm, label in rows:
         name = row_name(label)
         for run in arm:
             for kind, text in run.basis.extremes.items() if run.basis else ():
@@ -219,15 +212,13 @@ def notes_on_extremes(
     ]
 
 
-def notes_on_endings(
-    arms: Sequence[Sequence[OpenedRun]], labels: Sequence[Mapping[str, Any]]
-) -> list[str]:
+def notes_on_endings(rows: Rows) -> list[str]:
     notes = []
-    for arm, label in zip(arms, labels, strict=True):
+    for arm, label in rows:
         name = row_name(label)
         endings = Counter(run.verdict for run in arm if run.verdict not in GOOD)
         notes += [f"{name}: {count} of {len(arm)} {verdict}" for verdict, count in endings.items()]
-    has_stalled = any(run.verdict == STALLED for arm in arms for run in arm)
+    has_stalled = any(run.verdict == STALLED for arm, _ in rows for run in arm)
     return [*notes, MAY_LEARN_MORE] if has_stalled else notes
 
 
@@ -251,13 +242,11 @@ def notes_on_bytes(runs: Sequence[OpenedRun], columns: Collection[str]) -> Itera
             f"{lacking} of {len(runs)} runs have no uplink and downlink, which need telemetry"
             " `full` and a run made after release 0.9"
         )
-    if coded := dict.fromkeys(
-        run.settings["baseline"] for run in runs if run.meaning.has_coded_sizes
-    ):
-        yield f"{', '.join(coded)}: bytes, time and energy follow declared sizes (`coded_bytes`)"
-    alone = dict.fromkeys(run.settings["baseline"] for run in runs if not run.is_federated)
+    if coded := _names(run for run in runs if run.meaning.has_coded_sizes):
+        yield f"{coded}: bytes, time and energy follow declared sizes (`coded_bytes`)"
+    alone = _names(run for run in runs if not run.is_federated)
     if alone and not {*columns}.isdisjoint(TRAFFIC):
-        yield f"{', '.join(alone)}: no traffic is shown, since no model is shared"
+        yield f"{alone}: no traffic is shown, since no model is shared"
     shares = [
         1 - sum(run.final(part) or 0 for part in WITHOUT_HEADERS[column]) / whole
         for run in timed

@@ -4,7 +4,6 @@ An axis is any field of the condition, such as `partition.alpha`, `commit.varian
 (entries of lists by their `type`) or `server_opt.type`.
 """
 
-from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -22,7 +21,6 @@ from flame.config.fingerprint import run_fp
 from flame.cumulative_costs import COSTS_TO, OPTIONAL, TARGET_COLUMNS
 from flame.errors import ComparisonWarning, ConfigError, nearest, reading_runs
 from flame.policies.setting_aliases import stored_path
-from flame.store.arms import ArmKey
 from flame.store.run_differences import notes_on_code
 from flame.store.rundir import RunDir
 from flame.system.quoting import shell_word
@@ -48,26 +46,14 @@ def swept(
     stored = map(there.get, map(run_fp, conditions))
     runs = [None if run is None else _read(run, name) for run in stored]
     rows, metric = list[dict[str, Any]](), main_metric([*filter(None, runs)])
-    points = defaultdict[ArmKey, list[OpenedRun]](list)
-    for found in filter(None, runs):
-        points[found.arm].append(found)
     is_cost = measure in COSTS_TO and target is not None
     for condition, run in zip(conditions, runs, strict=True):
         value, spent = None if run is None else _value(run, measure, target, metric), None
         if run and is_cost and not run.reaching(target or 0.0, metric).row:
             spent = last_cost(run.curve, TARGET_COLUMNS[COSTS_TO[measure]])
-        place = {axis: field(condition, axis) for axis in axes}
-        rows.append(
-            place
-            | {
-                "baseline": condition.baseline,
-                "seed": condition.seed,
-                "run": run.name if run else None,
-                "value": value,
-                "spent": spent,
-                "verdict": run.verdict if run else "",
-            }
-        )
+        row = {axis: field(condition, axis) for axis in axes}
+        row |= {"baseline": condition.baseline, "seed": condition.seed, "run": run and run.name}
+        rows.append(row | {"value": value, "spent": spent, "verdict": run.verdict if run else ""})
     made = [*filter(None, runs)]
     reaching = [run.reaching(target or 0.0, metric) for run in made] if is_cost else None
     missing = notes_for_caption([run.observed for run in made], reaching)

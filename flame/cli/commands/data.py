@@ -1,5 +1,6 @@
 """`flame data`: prepare data sets, and split them among clients."""
 
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -93,33 +94,14 @@ def data_prepare(
     into: Into = None,
 ) -> None:
     """Prepare a data set, a known one or your own, and list its classes."""
+    given = locals() | {"text_col": text_col or None}
     from flame.cli import data_sources
     from flame.data.corpora.storage import prepare
     from flame.launch.preflight import run_flags
 
-    given = {
-        "file": file,
-        "text_col": text_col or None,
-        "label_col": label_col,
-        "client_col": client_col,
-        "encoding": encoding,
-        "test_file": test_file,
-        "from_hub": from_hub,
-        "h5": h5,
-        "shards": shards,
-        "partition_h5": partition_h5,
-    }
     chosen, source = data_sources.parse_source(run_flags.one_name(name, named, "data set"), given)
-    typer.echo(
-        prepare(
-            chosen,
-            into,
-            lambda line: typer.echo(line, err=True),
-            source,
-            origin,
-            data_sources.partitions(given),
-        )
-    )
+    say, partitions = partial(typer.echo, err=True), data_sources.partitions(given)
+    typer.echo(prepare(chosen, into, say, source, origin, partitions))
 
 
 @data_app.command("partition")

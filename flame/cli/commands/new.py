@@ -18,15 +18,6 @@ def new(
     name: Annotated[str, typer.Argument(metavar="NAME", help="The folder, and its experiment.")],
 ) -> None:
     """Start a project: a model, a method and a test of your own, ready to run."""
-    _copy(name)
-    consoles.err().print(
-        f"made `{name}`. Next:\n\n    cd {name}\n    flame run {name}\n"
-        "    pip install pytest\n    pytest\n"
-    )
-
-
-def _copy(name: str) -> None:
-    """Raises ConfigError where the folder can't be made."""
     from flame.config.experiments import check_run_set_name
     from flame.errors import ConfigError
 
@@ -44,3 +35,7 @@ def _copy(name: str) -> None:
         if file.is_file():
             text = file.read_text(encoding="utf-8").replace(STARTER.name, name)
             (folder / file.name).write_text(text, encoding="utf-8")
+    consoles.err().print(
+        f"made `{name}`. Next:\n\n    cd {name}\n    flame run {name}\n"
+        "    pip install pytest\n    pytest\n"
+    )

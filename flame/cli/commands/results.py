@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal, get_args
 import typer
 
 from flame.cli import consoles
+from flame.cli.commands.run import given_parameters
 from flame.cli.consoles import say
 from flame.cli.options import ExperimentsFile, RerunOutdated, RunPath, RunsFolder, complete_runs
 from flame.cumulative_costs import Axis
@@ -210,23 +211,30 @@ def table(
     ] = None,
 ) -> None:
     """Print mean and standard deviation over seeds, and the costs of reaching a target."""
-    from flame.cli.screens.table_and_plot import RunFilter, show_table
+    from flame.cli.screens import table_and_plot as screen
 
-    selection = RunFilter(paths or [], runs, run_set, where or [], best, seeds).with_experiment()
-    show_table(
-        selection,
-        _names(metrics),
+    has_options = any([metrics, columns, versus, speedup, labels, bold, budget])
+    if tuned and (has_options or window != 1 or target is not None):
+        raise ConfigError("`--tuned` shows settings, and no measures", "remove the other flags")
+    chosen = screen.RunFilter(paths or [], runs, run_set, where or [], best, seeds)
+    results = chosen.with_experiment().for_table()
+    if tuned:
+        screen.print_table(results.tuned(), form)
+        return
+    made = results.table(
         target,
-        form,
-        versus or [],
-        tuned=tuned,
+        _names(metrics),
+        versus=screen.parse_reference(versus or [], results),
         speedup=speedup,
         window=window,
         columns=_names(columns) or (),
-        labels=labels or (),
+        labels=dict(pair for each in labels or () for pair in screen.parse_labels(each, results)),
         bold=bold,
-        budget=budget or (),
+        budget=dict(screen.parse_limit(part) for each in budget or () for part in each.split(",")),
     )
+    if bold and form in ("text", "csv"):
+        say("`--bold` shows only with `--format latex` or `--format markdown`")
+    screen.print_table(made, form)
 
 
 @export_app.command("curve")
@@ -349,7 +357,7 @@ def portal(
         Path | None,
         typer.Option(metavar="DIR", help="Write the records of the runs to files, one per node."),
     ] = None,
-) -> int:
+) -> None:
     """Look into runs, live or finished, or write them to one file: `flame portal save RUN`."""
     from flame.cli.screens import portal as opened
 
@@ -359,15 +367,15 @@ def portal(
 
         paths = opened.find(names[1:], runs, with_swept=True)
         paths = paths or opened.shown_in(runs, newest_run_set(runs), with_swept=True)
-        status = opened.save(paths, out, theme, consoles.err())
-        if record_log is not None:
-            return opened.write_logs(paths, record_log, consoles.err())
-        return status
-    if record_log is not None and not names:
+        opened.save(paths, out, theme)
+        if record_log is None:
+            return
+    elif record_log is not None and not names:
         raise ConfigError("`--record-log` needs a run", "name one; `flame runs` lists them")
-    paths = opened.find(names, runs)
+    else:
+        paths = opened.find(names, runs)
     if record_log is not None:
-        return opened.write_logs(paths, record_log, consoles.err())
-    source = context.get_parameter_source("port")
-    address = opened.Address(host, port, browser, source is not None and source.name == "DEFAULT")
-    return opened.serve(paths, runs, address, theme, consoles.err(), newest=newest)
+        opened.write_logs(paths, record_log)
+        return
+    or_any = "port" not in given_parameters(context)
+    opened.serve(paths, runs, opened.Address(host, port, browser, or_any), theme, newest=newest)

@@ -64,15 +64,8 @@ def _plot(ended: Sequence[Path], out: Console, err: Console) -> bool:
     """Draw all runs in a separate process, as drawing needs large libraries."""
     newest = ended[-1]
     folder = newest.parent / f"{newest.name.partition('_')[0]}_curves"
-    command = [
-        sys.executable,
-        "-m",
-        "flame.cli",
-        "plot",
-        "--out",
-        str(folder),
-        *(f"{_label(path)}={path}" for path in ended),
-    ]
+    named = (f"{_label(path)}={path}" for path in ended)
+    command = [sys.executable, "-m", "flame.cli", "plot", "--out", str(folder), *named]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     (out if done.returncode == 0 else err).print(done.stdout + done.stderr, soft_wrap=True, end="")
     return done.returncode == 0

@@ -3,7 +3,6 @@
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 import orjson
 from rich.console import Console
@@ -11,7 +10,7 @@ from rich.console import Console
 from flame.cli.consoles import BAD, WELL, table
 from flame.config.checks.differences import differences
 from flame.config.condition import Condition
-from flame.config.experiments import Experiments, load
+from flame.config.experiments import load
 from flame.config.files.json_schema import schema
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.errors import ConfigError, reading_runs
@@ -34,15 +33,8 @@ def list_conditions(experiments: Path | None, out: Console) -> int:
         for name, run_set in registry.run_sets.items()
         for each in registry.resolve(name, seeds=run_set.seeds[:1], tuned={})
     ]
-    out.print(
-        table(
-            out,
-            ("experiment", "baseline", "seeds", "condition_fp", "run_fp"),
-            rows,
-            ("seeds", "condition_fp"),
-            folded="baseline",
-        )
-    )
+    titles = ("experiment", "baseline", "seeds", "condition_fp", "run_fp")
+    out.print(table(out, titles, rows, ("seeds", "condition_fp"), folded="baseline"))
     return WELL
 
 
@@ -57,9 +49,7 @@ def show_difference(names: Sequence[str], experiments: Path | None, out: Console
             "give two, such as `quick smoke/fwdllm`, or none to list all",
         )
     one, other = (find_condition(name, experiments) for name in names)
-    rows = [
-        [place, _describe(here), _describe(there)] for place, here, there in differences(one, other)
-    ]
+    rows = [["-" if cell is None else str(cell) for cell in row] for row in differences(one, other)]
     if not rows:
         out.print(
             f"{names[0]} and {names[1]} are the same condition, run_fp {run_fp(one)}",
@@ -89,15 +79,13 @@ def find_condition(name: str, experiments: Path | None) -> Condition:
     baseline.
     """
     if (Path(name) / "condition.json").is_file():
-        return _load_stored(Path(name))
+        with reading_runs("give another run, or EXPERIMENT/BASELINE"):
+            return RunDir(Path(name)).condition
     registry = load(experiments)
     run_set, _, baseline = name.partition("/")
-    found = registry.resolve(
-        run_set,
-        only=[baseline] if baseline else None,
-        seeds=_first_seed(registry, run_set),
-        tuned={},
-    )
+    known = registry.run_sets.get(run_set.replace("_", "-"))
+    only, seeds = [baseline] if baseline else None, known.seeds[:1] if known else None
+    found = registry.resolve(run_set, only=only, seeds=seeds, tuned={})
     if len(found) > 1:
         first = found[0].condition.baseline
         raise ConfigError(
@@ -105,17 +93,3 @@ def find_condition(name: str, experiments: Path | None) -> Condition:
             f"choose one, such as `{run_set}/{first}`",
         )
     return found[0].condition
-
-
-def _load_stored(run: Path) -> Condition:
-    with reading_runs("give another run, or EXPERIMENT/BASELINE"):
-        return RunDir(run).condition
-
-
-def _first_seed(registry: Experiments, run_set: str) -> Sequence[int] | None:
-    known = registry.run_sets.get(run_set.replace("_", "-"))
-    return known.seeds[:1] if known else None
-
-
-def _describe(value: Any) -> str:
-    return "-" if value is None else str(value)

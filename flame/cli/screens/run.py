@@ -21,6 +21,9 @@ from flame.launch.preflight import run_flags
 from flame.launch.preflight.no_wait_runs import paced
 from flame.launch.preflight.run_plan import RunPlan
 
+AS_GIVEN = ("dry_run", "yes", "force", "clean", "lenient", "verbose", "rerun_outdated")
+"""The flags that `MakingFlags` has under their own names."""
+
 
 def from_flags(given: Mapping[str, Any], typed: Collection[str], going_on: str = "") -> int:
     """Run `flame run` with its flags. Returns the exit code.
@@ -56,16 +59,10 @@ def from_flags(given: Mapping[str, Any], typed: Collection[str], going_on: str =
     from flame.cli.screens.study import make_runs
 
     asked = MakingFlags(
-        dry_run=given["dry_run"],
-        yes=given["yes"],
-        force=given["force"],
-        clean=given["clean"],
+        **{name: given[name] for name in AS_GIVEN},
         after=hooks,
-        lenient=given["lenient"],
         require=_required(given["require"], is_compared=mode == "both" and "parity" in hooks),
-        verbose=given["verbose"],
         going_on=going_on,
-        rerun_outdated=given["rerun_outdated"],
     )
     registry = load(given["experiments"])
     if registry.run_set(made.run_set).tune is None:

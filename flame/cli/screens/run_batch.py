@@ -175,6 +175,8 @@ def display_among(
 
 def make_pairs(plan: RunPlan, flags: MakingFlags, out: Console) -> bool:
     """Run each condition in both worlds, and compare the runs. Returns whether all went well."""
+    from parity.reports.short_report import extent, print_lines  # a simulation doesn't load parity
+
     assert plan.sim is not None
     assert plan.real is not None
     pairs, are_many = list[BatchPair](), len(plan.conditions) > 1
@@ -196,7 +198,9 @@ def make_pairs(plan: RunPlan, flags: MakingFlags, out: Console) -> bool:
         if pair.ends and (first := pair.ends[0]).run and first.well:
             show_answers(first.run.path, condition, out)
     if are_many:  # a single pair has printed its report
-        _show_extents([pair.report for pair in pairs if pair.report], out)
+        for report in (pair.report for pair in pairs if pair.report):
+            for line in extent(report):
+                print_lines(out, Text(f"{_label(report.pair.condition)}: ") + line)
     return show_ending(pairs, 2 * len(plan.conditions), flags, out)
 
 
@@ -261,17 +265,6 @@ def _compare(
     if report.exit_code or not is_one_of_many:  # else the closing table says it
         print_lines(out, render(report))
     return report
-
-
-def _show_extents(reports: Sequence["Report"], out: Console) -> None:
-    for report in reports:
-        from parity.reports.short_report import (  # a simulation doesn't load parity
-            extent,
-            print_lines,
-        )
-
-        for line in extent(report):
-            print_lines(out, Text(f"{_label(report.pair.condition)}: ") + line)
 
 
 def closing_table(pairs: list[BatchPair], console: Console) -> Table:
@@ -393,7 +386,7 @@ def show_answers(path: Path, condition: Condition, out: Console) -> None:
     """Print loss and answers before and after a run, if its task is generative."""
     if not isinstance(condition.task, Generative) or not condition.task.shown:
         return
-    out.print(Text(f"\n{condition.name}, seed {condition.seed}", "bold"))
+    out.print(Text(f"\n{_label(condition)}", "bold"))
     if caveat := server_model_caveat(path):
         out.print(Text(caveat, "yellow"))
     try:

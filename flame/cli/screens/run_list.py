@@ -86,7 +86,8 @@ def show_runs(
         return
     titles = ["algorithm", "seed", "verdict", "cycles", "score", *TIMES, "run_fp"]
     settings, in_rounds = _differences(paths)
-    rows = [[*_algorithm_and_seed(path), *_row(path, in_rounds=in_rounds)] for path in paths]
+    known = (_row(path, in_rounds=in_rounds) for path in paths)
+    rows = [[cells.get(title, "-") for title in titles] for cells in known]
     if sizes:
         titles.append("size")
         rows = [[*row, format_bytes(size_of(path))] for row, path in zip(rows, paths, strict=True)]
@@ -116,11 +117,8 @@ def show_status(runs: Path, console: Console) -> int:
     found = [(path, verdict_of(path), trace(path)) for path in run_paths(runs)]
     for path, verdict, alive in found:
         if verdict in ("GOING", "CRASH", "UNREADABLE") or alive.stray:
-            details = (
-                f"  {why_unreadable(path)}"
-                if verdict == "UNREADABLE" and not alive.others
-                else _alive(alive)
-            )
+            is_damaged = verdict == "UNREADABLE" and not alive.others
+            details = f"  {why_unreadable(path)}" if is_damaged else _alive(alive)
             console.print(
                 Text(f"{path.name}  ").append(_style(verdict)).append(details), soft_wrap=True
             )
@@ -129,31 +127,18 @@ def show_status(runs: Path, console: Console) -> int:
     return BAD if any(alive.stray for _, _, alive in found) else WELL
 
 
-def _algorithm_and_seed(path: Path) -> list[str]:
-    try:
-        condition = RunDir(path).condition
-    except RunDirError:
-        return ["-", "-"]
-    return [condition.name, str(condition.seed)]
-
-
-def _row(path: Path, *, in_rounds: bool) -> list[Text | str]:
-    verdict = verdict_of(path)
-    try:
+def _row(path: Path, *, in_rounds: bool) -> dict[str, Text | str]:
+    """Return the cells by their titles, as far as the run can be read."""
+    cells: dict[str, Text | str] = {"verdict": _style(verdict_of(path))}
+    with suppress(RunDirError):
         run = RunDir(path)
-        stored, fingerprint = run.verdict, run.run_fp
-    except RunDirError:
-        return [_style(verdict), *["-"] * 5]
-    if stored is None:
-        return [_style(verdict), *["-"] * 4, fingerprint]
-    return [
-        _style(verdict),
-        str(stored.commits if in_rounds else stored.cycles),
-        "-" if (score := _score(run)) is None else f"{score:.3f}",
-        span(stored.wall_s),
-        span(stored.virtual_s),
-        fingerprint,
-    ]
+        cells |= {"algorithm": run.condition.name, "seed": str(run.condition.seed)}
+        stored, cells["run_fp"] = run.verdict, run.run_fp
+        if stored is not None:
+            cells["cycles"] = str(stored.commits if in_rounds else stored.cycles)
+            cells["score"] = "-" if (score := _score(run)) is None else f"{score:.3f}"
+            cells |= {"wall time": span(stored.wall_s), "simulated time": span(stored.virtual_s)}
+    return cells
 
 
 def _score(run: RunDir) -> float | None:
@@ -192,8 +177,5 @@ def _alive(alive: RunProcesses) -> str:
         return f"  {alive.where}"
     if alive.going:
         return f"  launcher {alive.launcher}, {len(alive.others)} more processes"
-    return (
-        f"  left behind: {', '.join(map(str, alive.others))} (flame run ... --clean ends them)"
-        if alive.others
-        else ""
-    )
+    left = ", ".join(map(str, alive.others))
+    return left and f"  left behind: {left} (flame run ... --clean ends them)"

@@ -13,6 +13,10 @@ from functools import cache
 from threading import Lock
 from typing import Any, TextIO
 
+from rich.console import Group
+from rich.live import Live as Region
+from rich.text import Text
+
 from flame.cli.consoles import err
 from flame.config.condition import Condition
 from flame.config.stop_rules import STOPPED_EARLY, StopRules
@@ -92,7 +96,7 @@ class Plain(Screen):
         if not self._has_scored and (self.state.at.cycle or not record.version):
             self._has_scored = True
             self._begin_pause()
-            self._print_state()
+            self._show()
         else:
             super().evaluated(record)
 
@@ -112,13 +116,10 @@ class Plain(Screen):
     def ended(self, verdict: str, reason: str) -> None:
         """Write the last state, unless that was just done, and the verdict."""
         if self._said != self._text():
-            self._print_state()
+            self._show()
         self._line(f"{verdict}: {reason}" if reason else verdict)
 
     def _show(self) -> None:
-        self._print_state()
-
-    def _print_state(self) -> None:
         self._said = self._text()
         self._line(self._said)
 
@@ -139,8 +140,6 @@ class LiveBars:
 
     def show(self, run: object, bar: Any) -> None:
         """Add or replace the bar of a run. None removes it."""
-        from rich.console import Group
-        from rich.live import Live as Region
 
         with self._lock:
             self._bars = {key: each for key, each in (self._bars | {run: bar}).items() if each}
@@ -172,7 +171,6 @@ class Live(Screen):
         self._show()
 
     def _remark(self, text: str, style: str) -> None:
-        from rich.text import Text
 
         about = f" ({self.subject})" if self.subject and self.state.at.cycle else ""
         self._console.print(Text(text + about, style))
@@ -202,13 +200,11 @@ class Live(Screen):
             self._bars.show(self, self._heading() + "\n" + self._text())
 
     def _heading(self) -> Any:
-        from rich.text import Text
 
         world = ", real" if self.title and self.state.world == "real" else ""
         return Text.assemble(((self.title or self.state.name) + world, "bold"))
 
     def _text(self) -> Any:
-        from rich.text import Text
 
         share = self.state.share(self._rules) or 0.0
         ascii_only = self._console.options.ascii_only

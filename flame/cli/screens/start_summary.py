@@ -73,7 +73,7 @@ def _rows(plan: RunPlan, found: Findings) -> Iterator[tuple[str, str]]:
         yield "counts", COUNTS
     if (disk := disk_needed([(plan, found.measured)]))[1] >= NOTABLE_BYTES:
         yield "disk", describe_disk(disk, plan.runs)
-    yield from (row for row in machine_rows(plan, found) if row[0] in ("busy", "off"))
+    yield from dict.fromkeys(row for row in machine_rows(plan, found) if row[0] in ("busy", "off"))
     yield from (("note", note) for note in (*plan.notes, *found.notes))
     yield from (("warning", caution) for caution in found.cautions)
 
@@ -93,10 +93,8 @@ def _limits(stop: StopRules) -> Iterator[str]:
             continue
         if rule in units:
             yield f"{in_words(rule, limit)} {units[rule]}"
-        elif rule == "target":
-            yield str(stop.target)
-        elif rule == "stall":
-            yield str(stop.stall)
+        elif rule in ("target", "stall"):
+            yield str(getattr(stop, rule))
         elif rule == "rule" and stop.rule:
             yield f"{stop.rule.type} ends it"
         elif rule != "rule_reads":

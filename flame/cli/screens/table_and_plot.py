@@ -53,6 +53,12 @@ class RunFilter:
             raise unknown("experiment", name, sorted(known), where)
         return replace(self, paths=[], run_set=name.replace("_", "-"))
 
+    def for_table(self) -> Results:
+        """Open the chosen runs; by default those of the newest experiment. Raises ConfigError."""
+        is_named = self.paths or self.run_set is not None
+        run_set = self.run_set if is_named else newest_run_set(self.runs)
+        return self.narrowed(read_results(self.paths or self.runs, run_set))
+
     def narrowed(self, results: Results) -> Results:
         """Apply `--seeds`, `--where` and `--best`."""
         if self.seeds is not None:
@@ -74,7 +80,7 @@ def _name_and_value(
     return name, text
 
 
-def _labels(given: str, results: Results) -> dict[str, str]:
+def parse_labels(given: str, results: Results) -> list[tuple[str, str]]:
     """Split at the names of rows, since these may have a `=`, and their labels also a comma."""
     names = {*results.named_arms(), *(arm[0].settings["baseline"] for arm in results._arms)}
     spelled = (_in_any_spelling(name) for name in sorted(names, key=len, reverse=True))
@@ -86,7 +92,7 @@ def _labels(given: str, results: Results) -> dict[str, str]:
     if unread:
         hint = f"write it like `--labels fedavg=FedAvg`; the rows are {', '.join(sorted(names))}"
         raise ConfigError(f"`--labels {unread}` doesn't begin with a row and `=`", hint)
-    return dict(zip(parts[::2], parts[1::2], strict=True))
+    return [*zip(parts[::2], parts[1::2], strict=True)]
 
 
 def _in_any_spelling(row: str) -> str:
@@ -94,8 +100,8 @@ def _in_any_spelling(row: str) -> str:
     return re.escape(row).replace("buffer_size", f"(?:buffer_size|{PER_ROUND})")
 
 
-def _limit(given: str) -> tuple[str, float]:
-    name, text = _name_and_value("--budget", given, "energy=20", "COST=N")
+def parse_limit(given: str) -> tuple[str, float]:
+    name, text = _name_and_value("--budget", given := given.strip(), "energy=20", "COST=N")
     try:
         return name, float(text)
     except ValueError:
@@ -103,7 +109,7 @@ def _limit(given: str) -> tuple[str, float]:
         raise ConfigError(f"`--budget {given}`: `{text}` is not a number", hint) from None
 
 
-def _reference(versus: Sequence[str], results: Results) -> dict[str, Any] | None:
+def parse_reference(versus: Sequence[str], results: Results) -> dict[str, Any] | None:
     """Return the settings of `--versus`. A bare name is that of a baseline."""
     pairs = [each.split("=", 1) if "=" in each else ("baseline", each) for each in versus]
     if len({name for name, _ in pairs}) < len(pairs):
@@ -142,61 +148,17 @@ def newest_run_set(runs: Path) -> str | None:
     return names[-1]
 
 
-def show_table(
-    selection: RunFilter,
-    metrics: Sequence[str] | None,
-    target: float | None,
-    form: str,
-    versus: Sequence[str] = (),
-    *,
-    tuned: bool = False,
-    speedup: bool = False,
-    window: int = 1,
-    columns: Sequence[str] = (),
-    labels: Sequence[str] = (),
-    bold: bool | None = None,
-    budget: Sequence[str] = (),
-) -> None:
-    """Print the table to stdout. tuned: that of the chosen values. Raises ConfigError."""
-    has_options = any([metrics, columns, versus, speedup, labels, bold, budget])
-    if tuned and (has_options or window != 1 or target is not None):
-        raise ConfigError("`--tuned` shows settings, and no measures", "remove the other flags")
-    run_set = selection.run_set
-    if not selection.paths and run_set is None:
-        run_set = newest_run_set(selection.runs)
-    results = selection.narrowed(read_results(selection.paths or selection.runs, run_set))
-    reference = _reference(versus, results)
-    table = (
-        results.tuned()
-        if tuned
-        else results.table(
-            target,
-            metrics,
-            versus=reference,
-            speedup=speedup,
-            window=window,
-            columns=columns,
-            labels=dict(pair for each in labels for pair in _labels(each, results).items()),
-            bold=bold,
-            budget=dict(_limit(limit.strip()) for each in budget for limit in each.split(",")),
-        )
-    )
-    if bold and form in ("text", "csv"):
-        say("`--bold` shows only with `--format latex` or `--format markdown`")
+def print_table(table: Table, form: str = "text") -> None:
+    """Print a table and its notes. As text, it fits the terminal."""
     if form == "text":
-        print_table(table)
+        out = consoles.out()
+        out.print(indent(table.text(out.width - 1), " "), soft_wrap=True)
     elif form == "csv":
         typer.echo(table.csv(), nl=False)
         for note in table.notes:
             say(note)
     else:
         typer.echo(table.markdown() if form == "markdown" else table.latex(), nl=False)
-
-
-def print_table(table: Table) -> None:
-    """Print a table that fits the terminal, and its notes."""
-    out = consoles.out()
-    out.print(indent(table.text(out.width - 1), " "), soft_wrap=True)
 
 
 def show_plot(
@@ -270,9 +232,8 @@ def _to_plot(selection: RunFilter, experiments: Path | None) -> Results:
             return read_results([*found.runs.values(), *found.swept.values()])
         if found.runs:
             opened, _ = read_runs([run.path for run in found.runs.values()], None)
-            return Results(
-                opened, [*filter(None, [swept_seeds_note(seed for _, seed in found.swept)])]
-            )
+            note = swept_seeds_note(seed for _, seed in found.swept)
+            return Results(opened, [note] if note else [])
         if is_written and selection.runs.is_dir():
             say(
                 f"no run has what `{run_set}` is now, so runs with other settings or code are shown"

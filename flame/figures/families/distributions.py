@@ -34,10 +34,9 @@ class Busy(Family):
 
     family: Literal["busy"] = "busy"
     needs_full: ClassVar[bool] = True
-    measures: ClassVar[list[str]] = ["busy_median"]
 
     def sketch(self, scene: Scene) -> Picture:
-        is_real = all(run.run.world.kind == "real" for arm in scene.arms for run in arm.runs)
+        is_real = all(run.run.world.kind == "real" for run in scene.runs)
         name = "server_busy_measured" if is_real else "server_busy"
         servers = [_mean(name, arm) for arm in scene.arms]
         has_server = any(share is not None for share in servers)
@@ -84,7 +83,6 @@ class Engagements(Family):
 
     family: Literal["engagements"] = "engagements"
     needs_full: ClassVar[bool] = True
-    measures: ClassVar[list[str]] = ["engagement_median"]
 
     def sketch(self, scene: Scene) -> Picture:
         seeds = [[activity.engagement_s for activity in arm.activities] for arm in scene.arms]
@@ -116,7 +114,6 @@ class ClientEnergy(Family):
 
     family: Literal["client_energy"] = "client_energy"
     needs_full: ClassVar[bool] = True
-    measures: ClassVar[list[str]] = ["energy"]
 
     def sketch(self, scene: Scene) -> Picture:
         seeds = [[each.joules for each in arm.activities if each.joules] for arm in scene.arms]
@@ -132,12 +129,10 @@ class ClientEnergy(Family):
             median = fmean(seed.at(50) or 0.0 for seed in its) / size
             label = scene.label(arm, f", median {number(median)} {unit}")
             _draw_cumulative(axes, arm, its, size, label)
-        axes.set_xlabel(ENERGY.label(unit))
-        axes.set_ylabel("share of clients (fraction)")
         told = (
             "Energy counts until the end of a run, also that of clients that were never selected."
         )
-        return Picture([axes], [told, describe_seeds(scene.arms)], entries=entries_of(axes))
+        return _over_clients(scene, axes, ENERGY.label(unit), told)
 
 
 class Participation(Family):
@@ -145,7 +140,6 @@ class Participation(Family):
 
     family: Literal["participation"] = "participation"
     needs_full: ClassVar[bool] = True
-    measures: ClassVar[list[str]] = ["participation"]
 
     def sketch(self, scene: Scene) -> Picture:
         axes = scene.sheet.panel(2.3)
@@ -159,10 +153,13 @@ class Participation(Family):
             median = fmean(seed.at(50) or 0.0 for seed in seeds)
             label = scene.label(arm, f", lower median {number(median)}")
             _draw_cumulative(axes, arm, seeds, 1.0, label)
-        axes.set_xlabel("jobs of a client (count)")
-        axes.set_ylabel("share of clients (fraction)")
         told = "Dropped jobs count, and so do clients that were never selected."
-        return Picture([axes], [told, describe_seeds(scene.arms)], entries=entries_of(axes))
+        return _over_clients(scene, axes, "jobs of a client (count)", told)
+
+
+def _over_clients(scene: Scene, axes: Axes, label: str, told: str) -> Picture:
+    axes.set(xlabel=label, ylabel="share of clients (fraction)")
+    return Picture([axes], [told, describe_seeds(scene.arms)], entries=entries_of(axes))
 
 
 def _draw_cumulative(

@@ -20,7 +20,8 @@ from numpy.typing import NDArray
 from flame.analysis import learning_curve
 from flame.analysis.run_metrics import NORMS, LearningRun
 from flame.analysis.statistics import OverSeeds, band, band_over_peak
-from flame.cumulative_costs import COST_AXES, Axis, column_of
+from flame.analysis.targets_and_budgets import PEAKS
+from flame.cumulative_costs import Axis, column_of
 from flame.errors import ConfigError, unknown
 from flame.figures.arm_styles import Look
 from flame.figures.axis_units import QUANTITIES
@@ -80,7 +81,7 @@ class Learning(Family):
     def sketch(self, scene: Scene) -> Picture:
         if self.y == USUAL:
             return self.model_copy(update={"y": scene.usual_metric}).sketch(scene)
-        for learned in (run for arm in scene.arms for run in arm.runs):
+        for learned in scene.runs:
             if (column := column_of(self.y, learned.curve.columns)) != self.y:
                 learned.check_recorded(column)
                 quantity = QUANTITIES[self.y]
@@ -157,14 +158,13 @@ class Learning(Family):
         column = QUANTITIES[self.x].column
         for learned in arm.runs:
             learned.check_recorded(column)
-        is_peak = self.x in COST_AXES and COST_AXES[self.x].total == "max"
         seeds = [cut_curve(run.curve_with(self.y), cutoff, run.sign) for run in arm.runs]
         if any(self.y in ("score", "loss", run.score) for run in arm.runs):
             # These lack a value only where it isn't finite. Others may just be logged more rarely.
             y = pl.col(self.y)
             with_gaps = pl.when(y.interpolate().is_not_null()).then(y.fill_null(np.nan))
             seeds = [curve.with_columns(with_gaps) for curve in seeds]
-        return (band_over_peak if is_peak else band)(seeds, column, self.y)
+        return (band_over_peak if column in PEAKS else band)(seeds, column, self.y)
 
     def _arm(
         self,
@@ -176,20 +176,15 @@ class Learning(Family):
         smooth: float,
     ) -> None:
         """Draw the curve and the band of one arm."""
+        ink = arm.look.ink
         x, mean, low, high = (table[name].to_numpy() for name in ("x", "mean", "low", "high"))
         if not len(x):
-            axes.plot(
-                [],
-                [],
-                arm.look.line,
-                color=arm.look.ink,
-                marker=arm.look.marker,
-                label=f"{label}, nothing to show",
-            )
+            label += ", nothing to show"
+            axes.plot([], [], arm.look.line, color=ink, marker=arm.look.marker, label=label)
             return
         x, line, order = x / size, mean, 3 if arm.look.own else 2
         if smooth not in (0, 1):
-            axes.plot(x, mean, "-", color=arm.look.ink, linewidth=0.4, alpha=0.6, zorder=order)
+            axes.plot(x, mean, "-", color=ink, linewidth=0.4, alpha=0.6, zorder=order)
         if 0 < smooth < 1:
             line = (
                 pl.Series(mean).fill_nan(None).ewm_mean(alpha=1 - smooth, adjust=False).to_numpy()
@@ -199,11 +194,9 @@ class Learning(Family):
             low = rolling(low, int(smooth), np.min)
             high = rolling(high, int(smooth), np.max)
         if len(arm.runs) > 1 and len(x) == 1:  # a band would have no width
-            axes.vlines(x, low, high, color=arm.look.ink, linewidth=0.8, zorder=order - 1)
+            axes.vlines(x, low, high, color=ink, linewidth=0.8, zorder=order - 1)
         elif len(arm.runs) > 1 or smooth > 1:
-            axes.fill_between(
-                x, low, high, color=arm.look.ink, alpha=0.18, linewidth=0, zorder=order - 1
-            )
+            axes.fill_between(x, low, high, color=ink, alpha=0.18, linewidth=0, zorder=order - 1)
         more: dict[str, Any] = {"zorder": order}
         evaluations = max(run.curve_with(self.y).height for run in arm.runs)
         if evaluations < len(x) <= MARKED:  # each seed adds its own x, close to those of the others
@@ -211,7 +204,7 @@ class Learning(Family):
         draw_line(axes, x, line, arm.look, label, **more)
         is_gap = np.pad(np.isnan(line), 1, constant_values=True)
         if len(x) > 1 and (is_alone := is_gap[:-2] & ~is_gap[1:-1] & is_gap[2:]).any():
-            axes.plot(x[is_alone], line[is_alone], ".", color=arm.look.ink, ms=2, zorder=order)
+            axes.plot(x[is_alone], line[is_alone], ".", color=ink, ms=2, zorder=order)
 
     def _peaks(self, axes: Axes, arm: StyledArm, size: float) -> None:
         """Mark the peak as tables have it, and a published one."""
@@ -231,9 +224,7 @@ class Learning(Family):
         self, axes: Axes, arm: StyledArm, x: NDArray[np.float64]
     ) -> tuple[StyledArm, float] | None:
         """Mark the sustained score, and return the arm with it."""
-        lasting = [learned.sustained() for learned in arm.runs]
-        known = [value for value in lasting if value is not None]
-        if len(known) < len(lasting):
+        if (lasting := OverSeeds(run.sustained() for run in arm.runs).mean) is None:
             return None
         share = fmean(
             learning_curve.window(run.evaluations) / max(1, sum(run.commits_by_rule.values()))
@@ -242,7 +233,7 @@ class Learning(Family):
         begin = x[-1] - share * (x[-1] - x[0])
         axes.plot(
             [begin, x[-1]],
-            [fmean(known)] * 2,
+            [lasting] * 2,
             "-",
             color=arm.look.ink,
             linewidth=3,
@@ -250,7 +241,7 @@ class Learning(Family):
             solid_capstyle="butt",
             zorder=4,
         )
-        return arm, fmean(known)
+        return arm, lasting
 
     def _laps(self, axes: Axes, scene: Scene, drawn: dict[str, pl.DataFrame], size: float) -> str:
         """Mark ends of laps by lines if all arms have the same, else by ticks on the lower edge.
@@ -293,8 +284,7 @@ class Learning(Family):
         """Whether some of its seeds go on visibly beyond the end of its curve."""
         column = QUANTITIES[self.x].column
         ends = [run.curve[column][-1] or 0 for run in arm.runs if run.curve.height]
-        is_peak = self.x in COST_AXES and COST_AXES[self.x].total == "max"
-        return not is_peak and bool(ends) and min(ends) < 0.99 * max(ends)
+        return column not in PEAKS and bool(ends) and min(ends) < 0.99 * max(ends)
 
     def _caption(self, scene: Scene, has_marks: bool, laps: str, target: float | None) -> list[str]:
         has_seeds = any(len(arm.runs) > 1 for arm in scene.arms)

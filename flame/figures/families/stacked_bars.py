@@ -66,7 +66,6 @@ class Utilisation(Family):
 
     family: Literal["utilisation"] = "utilisation"
     needs_full: ClassVar[bool] = True
-    measures: ClassVar[list[str]] = ["utilisation"]
 
     def sketch(self, scene: Scene) -> Picture:
         clients = _per_client(scene.arms[0]) if len(scene.arms) == 1 else []
@@ -118,7 +117,6 @@ class Bytes(Family):
 
     family: Literal["bytes"] = "bytes"
     needs_full: ClassVar[bool] = True
-    measures: ClassVar[list[str]] = ["traffic"]
     _shows_evaluations: ClassVar[bool] = True
 
     @property
@@ -128,9 +126,8 @@ class Bytes(Family):
     def sketch(self, scene: Scene) -> Picture:
         rows = [(scene.label(arm), _means([run.traffic for run in arm.runs])) for arm in scene.arms]
         parts = _in_order(rows, KINDS_SENT.values())
-        runs = [run for arm in scene.arms for run in arm.runs]
-        until = "the last evaluation" if all(run.curve.height for run in runs) else "the end"
-        if any(run.last_cost.both is None for run in runs):
+        until = "the last evaluation" if all(run.curve.height for run in scene.runs) else "the end"
+        if any(run.last_cost.both is None for run in scene.runs):
             raise ConfigError(
                 "these runs have no records of traffic",
                 "use runs with telemetry `full` (`--level full`)",

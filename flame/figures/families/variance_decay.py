@@ -46,8 +46,7 @@ class VarianceDecay(Family):
         drawn = next(table for table in tables.values() if table.height)
         first, last, start = drawn["n"][0], drawn["n"][-1], drawn["median"][0]
         axes.plot([first, last], [start, start * first / last], color="#7f7f7f", lw=0.6, zorder=0)
-        runs = (run for arm in scene.arms for run in arm.runs)
-        thresholds = sorted({value for run in runs for value in run.thresholds})
+        thresholds = sorted({value for run in scene.runs for value in run.thresholds})
         for threshold in thresholds:
             axes.axhline(threshold, **REFERENCE)
         axes.set_xscale("log")
