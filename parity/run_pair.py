@@ -327,13 +327,7 @@ class Window:
         cut = f"; {self.cut}" if self.cut else ""
         if self.word == "round":
             return f"{self.cycles} rounds{cut}"
-        bins = (
-            "no completed bin"
-            if self.bins == 0
-            else f"bins 0-{self.bins - 1}"
-            if self.bins > 1
-            else "bin 0"
-        )
+        bins = {0: "no completed bin", 1: "bin 0"}.get(self.bins, f"bins 0-{self.bins - 1}")
         return f"{bins}, {self.cycles} cycles{cut}"
 
     def is_empty(self, over: str) -> bool:

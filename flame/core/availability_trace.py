@@ -12,7 +12,8 @@ bisection.
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import groupby, pairwise
+from operator import itemgetter
 from typing import Literal, Self
 
 State = Literal["AVL_TRAIN", "AVL_EVAL", "UN_AVL"]
@@ -66,18 +67,12 @@ class Trace:
         if period is not None and period <= 0:
             raise ValueError(f"the period of a trace must be over 0, not {period}")
         begun: dict[int, State] = {0: "AVL_TRAIN"}
-        for instant, state in sorted(events, key=lambda event: event[0]):
+        for instant, state in sorted(events, key=itemgetter(0)):
             if period is None or instant < period:
                 begun[max(instant, 0)] = state
-        kept: list[Event] = []
-        for instant, state in begun.items():
-            if not kept or kept[-1][1] != state:
-                kept.append((instant, state))
-        return cls(
-            tuple(instant for instant, _ in kept),
-            tuple(state for _, state in kept),
-            period if len(kept) > 1 else None,
-        )
+        changes = (next(alike) for _, alike in groupby(begun.items(), itemgetter(1)))
+        instants, states = zip(*changes, strict=True)
+        return cls(instants, states, period if len(states) > 1 else None)
 
     def state(self, t: int) -> State:
         """Return the state at `t`."""

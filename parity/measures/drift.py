@@ -11,7 +11,7 @@ from math import cbrt, ceil, factorial
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from parity.measures.statistics import ALPHA, CELLS, DRAWS, block_length
+from parity.measures.statistics import ALPHA, CELLS, DRAWS, block_length, chance_of
 from parity.plot_data import SampleExhibit
 from parity.rung import Measure
 
@@ -50,7 +50,7 @@ def drift(real: ArrayLike, sim: ArrayLike, tol: float, *, name: str = "drift") -
     critical = float(np.quantile(null, 1 - ALPHA, method="higher"))
     blocks = ceil(n / block)
     attainable = 1.0 if n < LEAST else max(2 / factorial(min(blocks, 20)), 1 / (DRAWS + 1))
-    p = float((1 + (null >= effect - 1e-12).sum()) / (1 + null.size))
+    p = chance_of(null, effect)
     needs = max(
         n + 1, LEAST, 6 * block if attainable > ALPHA else 0, ceil(n * cbrt(critical / tol) ** 2)
     )

@@ -243,10 +243,10 @@ def _measure(
     shuffle = _swap_sides(many[0]) if aligned else _redistribute_blocks(*many)
     effect = _effect(statistic, real, sim)
     null = _null(statistic, values, places, shuffle, LOOK)
-    if _chance(null, effect) <= 2 * ALPHA:
+    if chance_of(null, effect) <= 2 * ALPHA:
         null = _null(statistic, values, places, shuffle, DRAWS)
     attainable = max(_attainable(*many, aligned), 1 / (DRAWS + 1))
-    critical, p = float(np.quantile(null, 1 - ALPHA, method="higher")), _chance(null, effect)
+    critical, p = float(np.quantile(null, 1 - ALPHA, method="higher")), chance_of(null, effect)
     n = min(real.size, sim.size)
     needs = _needs(n, block, critical, tol, attainable)
     return Measure(
@@ -262,7 +262,7 @@ def _measure(
     )
 
 
-def _chance(null: Array, effect: float) -> float:
+def chance_of(null: Array, effect: float) -> float:
     """Return the probability of an effect at least as large under permutation."""
     return float((1 + (null >= effect - 1e-12).sum()) / (1 + null.size))
 

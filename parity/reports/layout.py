@@ -4,6 +4,7 @@ Colour never adds information that the text lacks. Text from telemetry isn't int
 """
 
 import sys
+from functools import partial
 
 from rich.console import Console
 from rich.padding import Padding
@@ -47,12 +48,8 @@ PLAIN_WIDTH = 160
 def console() -> Console:
     """Return a console that prints to stdout."""
     adapt_stream(sys.stdout)
-    found = Console(markup=False, emoji=False, highlight=False)
-    return (
-        found
-        if found.is_terminal
-        else Console(markup=False, emoji=False, highlight=False, width=PLAIN_WIDTH)
-    )
+    plain = partial(Console, markup=False, emoji=False, highlight=False)
+    return found if (found := plain()).is_terminal else plain(width=PLAIN_WIDTH)
 
 
 def indent(line: str, columns: int, style: str = "") -> Padding:

@@ -99,18 +99,10 @@ def arrival_order(pair: Pair, window: Window) -> Finding:
         _spearman(*both)
         for both in zip(real["order"].to_list(), sim["order"].to_list(), strict=True)
     )
-    n = real.height
+    n, text = real.height, f"mean rank correlation {effect:.2f}"
     if not all(_is_settled(run, window) for run in pair.runs):
-        return Finding(
-            None,
-            f"mean rank correlation {effect:.2f} (not enforced: arrivals decide)",
-            effect=effect,
-            n=n,
-        )
-    judge = passed if effect >= TOL else failed
-    return judge(
-        f"mean rank correlation {effect:.2f} over {n} {pair.word}s", effect=effect, tol=TOL, n=n
-    )
+        return Finding(None, f"{text} (not enforced: arrivals decide)", effect, n=n)
+    return Finding(effect >= TOL, f"{text} over {n} {pair.word}s", effect, TOL, n)
 
 
 def _is_settled(run: Run, window: Window) -> bool:

@@ -120,8 +120,7 @@ def _at_common_instant(
     text = f"{where}: {worst} real {real[worst]}, sim {sim[worst]}"
     if worst in ADDED and all(frame.height for frame in rounds):
         return measured(replace(_chance(worst, *rounds), effect=effects[worst]), reason=text)
-    verdict = passed if effects[worst] <= TOL else failed
-    return verdict(text, effect=effects[worst], tol=TOL, n=max(real[worst], 1))
+    return Finding(effects[worst] <= TOL, text, effects[worst], TOL, max(real[worst], 1))
 
 
 def _last(run: Run, window: Window, clock: str) -> int | None:
@@ -334,8 +333,6 @@ def run_time(pair: Pair, window: Window) -> Finding:
     text = f"{window.cycles} {pair.word}s take {real:.2f} s for real and {sim:.2f} s simulated"
     if pair.is_forecast:
         text += f", an error of {100 * (sim / real - 1):+.1f} %"
-    if effect < RUN_TIME_TOL or (pair.exact and abs(real - sim) <= SLACK_S):
-        return passed(text, effect=effect, tol=RUN_TIME_TOL, n=window.cycles)
-    return replace(
-        failed(text, effect=effect, tol=RUN_TIME_TOL, n=window.cycles), may_be_slow=real > sim
-    )
+    is_near = effect < RUN_TIME_TOL or (pair.exact and abs(real - sim) <= SLACK_S)
+    may_be_slow = is_near or real > sim
+    return Finding(is_near, text, effect, RUN_TIME_TOL, window.cycles, may_be_slow=may_be_slow)

@@ -161,13 +161,8 @@ def selection(pair: Pair, window: Window) -> Finding:
             n=n,
         )
     effect = fmean(alike)
-    judge = passed if effect >= OVERLAP else failed
-    return judge(
-        f"mean Jaccard {effect:.2f} over {alike.len()} of {n} selections with equal pools",
-        effect=effect,
-        tol=OVERLAP,
-        n=n,
-    )
+    text = f"mean Jaccard {effect:.2f} over {alike.len()} of {n} selections with equal pools"
+    return Finding(effect >= OVERLAP, text, effect, OVERLAP, n)
 
 
 def jaccard(real: pl.Series, sim: pl.Series) -> pl.Series:

@@ -132,13 +132,9 @@ class RunMonitor:
             self._see_out()
             self._collect((*self._ended.remote, *late))
             return LastSeen(self._ended.verdict, self._ended.reason, self._last)
-        verdict, reason = (
-            ("CRASH", self._beyond_asking)
-            if self._beyond_asking
-            else self._asked[:2]
-            if self._asked
-            else ("CRASH", "")
-        )
+        verdict, reason = "CRASH", self._beyond_asking or ""
+        if self._asked and not self._beyond_asking:
+            verdict, reason, _ = self._asked
         return LastSeen(verdict, reason, self._last, self._server_lost)
 
     def _invite(self) -> None:

@@ -28,8 +28,6 @@ FEW, FEW_KEPT = 16, 64
 """Up to FEW updates are kept, which is faster, unless they have FEW_KEPT times LARGE values."""
 TOGETHER, MOST_WAITING = 4, 1 << 25
 """One pass adds up to TOGETHER updates; fewer, once they have over MOST_WAITING values."""
-SPARSE, PROBED = 1 / 8, 509
-"""Vectors are sparse if, of every PROBED-th place, at most the share SPARSE isn't 0."""
 SUMMED: dict[object, tuple[str, ...]] = {Method.merge: (), Scaffold.merge: ("change",)}
 """The `merge` functions that can work on sums, and the arrays that they need beside `delta`."""
 
@@ -71,8 +69,7 @@ class Sums:
         half = "first" if len(self._shares) < self._goal // 2 else "second"
         self._waiting.append((delta, upload.rate * share, half))
         is_full = len(self._waiting) == TOGETHER or len(self._waiting) * len(delta) > MOST_WAITING
-        # A user's `decode` may use its array again, and a sparse upload gains nothing by waiting.
-        if is_full or delta.flags.writeable or _are_sparse(delta):
+        if is_full or delta.flags.writeable:  # a user's `decode` may use its array again
             self._add_waiting()
         for name in SUMMED[type(self._method).merge]:
             if name not in self._sums:
@@ -91,11 +88,7 @@ class Sums:
         for name in dict.fromkeys(halves):
             own = [delta for delta, _, half in waiting if half == name]
             sums[name] = Sum(own, first=self._sums.get(name))
-        places = None
-        if _are_sparse(*deltas) and all(map(isfinite, weights)):  # adding 0 changes no bit
-            used = np.flatnonzero(_is_used(*deltas))
-            places = [used[part] for part in blocks(len(used))]
-        self._sums |= zip(sums, accumulate([*sums.values()], places), strict=True)
+        self._sums |= zip(sums, accumulate([*sums.values()]), strict=True)
 
     def take_variance(self) -> float | None:
         """Return the `half_variance` of the cycle's updates. Call it once, as it uses up two sums.
@@ -116,16 +109,3 @@ class Sums:
         sums, shares = self._sums, sum(self._shares) or 1.0
         self._sums, self._shares = {}, []
         return Sum(first=sums.pop("weighted"), divisor=shares).rounded(dtype), sums
-
-
-def _are_sparse(*deltas: Vector) -> bool:
-    """Whether the vectors are long, and a sample of their places is mostly 0 in all of them."""
-    samples = (each[::PROBED] for each in deltas)
-    return len(deltas[0]) > BLOCK and bool(_is_used(*samples).mean() <= SPARSE)
-
-
-def _is_used(first: Vector, *others: Vector) -> NDArray[np.bool_]:
-    used: NDArray[np.bool_] = first != 0
-    for each in others:
-        used |= each != 0
-    return used

@@ -165,14 +165,10 @@ def _serve(sent: Learner | bytes, link: socket.socket, environment: dict[str, st
 def _answer(learner: Learner, task: Request) -> Finished:
     if isinstance(task, EvaluateShare):
         return attempt_share(learner, task)
-    return _hashed(attempt(learner, task))
-
-
-def _hashed(finished: Finished) -> Finished:
-    """Hash in this process, so that the simulation needn't."""
+    finished = attempt(learner, task)
     if isinstance(result := finished.result, Worked):
         for each in (*result.sent.values(), *result.kept.values()):
-            _ = each.digest
+            _ = each.digest  # in this process, so that the simulation needn't hash it
     return finished
 
 
