@@ -361,33 +361,21 @@ def _from_telemetry(run: Run, view: View) -> ReleasedUpdates:
 
 
 def _numbered_rows(run: Run, view: View) -> Iterable[tuple[int, ReleasedRow]]:
+
+    def numbered(record: dict[str, Any], key: Key, content: str) -> tuple[int, ReleasedRow]:
+        return record["_seq"], ReleasedRow(key, content, record["cycle"])
+
     for each in run.frame("accepted").iter_rows(named=True):
         content = view.digest({name: each[name] for name in BROUGHT})
-        yield (
-            each["_seq"],
-            ReleasedRow(
-                (each["interval_ns"][1], UPDATE, each["trainer"], each["id"]),
-                content,
-                each["cycle"],
-            ),
-        )
+        yield numbered(each, (each["interval_ns"][1], UPDATE, each["trainer"], each["id"]), content)
     for each in run.frame("abandoned").iter_rows(named=True):
-        yield (
-            each["_seq"],
-            ReleasedRow((each["stamp_ns"], TIMER, each["trainer"], each["id"]), "", each["cycle"]),
-        )
+        yield numbered(each, (each["stamp_ns"], TIMER, each["trainer"], each["id"]), "")
     for each in run.frame("intrusion").iter_rows(named=True):
         if not (view.twins and each["change"]):
-            yield (
-                each["_seq"],
-                ReleasedRow((each["_t_ns"], INTRUSION, "", 0), each["what"], each["cycle"]),
-            )
+            yield numbered(each, (each["_t_ns"], INTRUSION, "", 0), each["what"])
     for each in run.frame("agg_eval").iter_rows(named=True) if view.evals else ():
         content = view.digest({name: each[name] for name in ("loss", "score")})
-        yield (
-            each["_seq"],
-            ReleasedRow((each["stamp_ns"], EVAL, "", each["version"]), content, each["cycle"]),
-        )
+        yield numbered(each, (each["stamp_ns"], EVAL, "", each["version"]), content)
 
 
 # ---- The recorded fields that can't be compared between runs with other types of a policy.

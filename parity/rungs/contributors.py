@@ -9,7 +9,7 @@ import polars as pl
 from parity.derived.eligible_clients import selections
 from parity.measures.exact_comparison import equal_rows
 from parity.run_pair import Pair, Run, Window
-from parity.rung import DIST, Finding, failed, passed, rung, skipped
+from parity.rung import DIST, Finding, rung, skipped
 from parity.rungs.lags import JITTER_S
 
 

@@ -1,7 +1,10 @@
 """Probes have the same bits, whichever thread draws them, and whenever."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import numpy as np
 import pytest
+import torch
 
 import flame
 from flame.core.computations import Work
@@ -9,13 +12,12 @@ from flame.methods.forward_gradient.perturb import random_directions
 from flame.runtime.compute import probe_prefetch
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.learner_setup import open_learner
-from flame.system import thread_pool
-from flame.vectors import tensor
+from flame.vectors import Layout, tensor
 
 
 @pytest.fixture(autouse=True)
 def with_threads(monkeypatch):
-    monkeypatch.setattr(thread_pool, "_count", lambda process: 3)
+    monkeypatch.setattr(probe_prefetch, "usable_cores", lambda: 3)
     monkeypatch.setattr(probe_prefetch, "MANY_DRAWS", 1)
 
 
@@ -54,6 +56,29 @@ def test_jobs_whose_probes_were_drawn_ahead_have_the_same_results(perturb, monke
     assert [each.wait().result for each in tickets] == right
     assert begun == works
     assert not learner.ahead._begun
+
+
+def expecting_one_job():
+    ahead = probe_prefetch.ProbesAhead(flame.ForwardGradient(), Layout(("theta",), ((9,),)))
+    ahead.expect([work := Work("t1", 1, 1, 0, {})])
+    return ahead, work
+
+
+def test_a_job_draws_for_itself_once_the_threads_have_ended(monkeypatch):
+    (ended := ThreadPoolExecutor(1)).shutdown()
+    monkeypatch.setattr(probe_prefetch, "_threads", lambda process: ended)
+    ahead, work = expecting_one_job()
+    assert ahead.take(work) is None
+
+
+def test_a_caller_that_flushes_denormals_draws_alone():
+    if not torch.set_flush_denormal(True):
+        pytest.skip("this processor can't")
+    try:
+        assert not expecting_one_job()[0]._begun
+    finally:
+        torch.set_flush_denormal(False)
+    assert expecting_one_job()[0]._begun
 
 
 def test_a_users_draw_stays_in_its_job():

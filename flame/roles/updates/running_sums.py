@@ -6,10 +6,8 @@ The updates are kept instead if they are at most six, at most 16 with 256 MiB in
 MiB; and if their number can vary, or the condition has `changes`.
 """
 
-from math import isfinite
-
 import numpy as np
-from numpy.typing import DTypeLike, NDArray
+from numpy.typing import DTypeLike
 
 from flame.config.condition import Condition
 from flame.config.rounds import may_close_short, straggler_rule
@@ -18,7 +16,7 @@ from flame.methods.baselines.scaffold import Scaffold
 from flame.methods.method import Method, Upload
 from flame.policies.rate import CohortRate
 from flame.policies.select import CohortRule
-from flame.vectors import BLOCK, Sum, Vector, accumulate, blocks
+from flame.vectors import Sum, Vector, accumulate
 
 LARGE = 1 << 20
 """A cycle's updates are summed as they come only if they have at least so many values in all."""

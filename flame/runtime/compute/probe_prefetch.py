@@ -1,7 +1,12 @@
 """Draws the probes of the next jobs while this one computes. They follow from a job's seed."""
 
+import os
+import sys
 from collections.abc import Callable, Iterable
-from functools import partial
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from contextvars import copy_context
+from functools import cache, partial
 from itertools import islice
 
 from flame.core.computations import Request, Work
@@ -9,7 +14,7 @@ from flame.methods.forward_gradient import ForwardGradient
 from flame.methods.forward_gradient.perturb import BestOf, Guided, MeanOf, Single, Split
 from flame.methods.forward_gradient.perturb.rule import Wide
 from flame.methods.method import Method
-from flame.system.thread_pool import Background, thread_count
+from flame.system.cores_and_memory import usable_cores
 from flame.vectors import Layout, from_bfloat16, vector
 
 JOBS = 2
@@ -24,39 +29,46 @@ class ProbesAhead:
     """The probes of a few jobs that wait."""
 
     def __init__(self, method: Method, layout: Layout) -> None:
-        self._layout = layout
-        self._draw = _plain_draw(method, layout) if thread_count() > 1 else None
+        self._layout, self._draw = layout, _plain_draw(method, layout)
         # It holds each job, so that no other one gets its id.
-        self._begun: dict[int, tuple[Work, Background[Wide]]] = {}
+        self._begun: dict[int, tuple[Work, Future[Wide]]] = {}
 
     def expect(self, requests: Iterable[Request]) -> None:
         """Begin the draws for the first jobs, of which one starts now, and drop all others."""
-        if self._draw is None:
+        # `torch.set_flush_denormal` holds for one thread, so others would compute other bits.
+        if self._draw is None or not sys.float_info.min / 2:
             return
         works = islice((each for each in requests if isinstance(each, Work)), 1 + JOBS)
         before, self._begun = self._begun, {}
-        for work in works:
-            self._begun[id(work)] = (
-                before.pop(id(work)) if id(work) in before else self._begin(work)
-            )
+        with suppress(RuntimeError):  # the main thread has ended, and the threads with it
+            for work in works:
+                self._begun[id(work)] = before.pop(id(work), None) or (work, self._begin(work))
         for _, unneeded in before.values():
             unneeded.cancel()
 
-    def _begin(self, work: Work) -> tuple[Work, Background[Wide]]:
+    def _begin(self, work: Work) -> Future[Wide]:
         assert self._draw is not None
         sent = work.given.get("u")
         towards = None if sent is None else vector(from_bfloat16(sent, self._layout.dtype))
-        return work, Background(partial(self._draw, work.seed, self._layout, towards))
+        draw = partial(self._draw, work.seed, self._layout, towards)
+        # The context has NumPy's handling of overflows.
+        return _threads(os.getpid()).submit(copy_context().run, draw)
 
     def take(self, work: Work) -> Callable[..., Wide] | None:
-        """Return what stands in for the draw of a job; None if the job wasn't expected."""
-        begun = self._begun.pop(id(work), None)
-        return None if begun is None else lambda *arguments: begun[1].result()
+        """Return what stands in for the draw of a job; None if no thread has begun it."""
+        _, drawn = self._begun.pop(id(work), (work, None))
+        return None if drawn is None or drawn.cancel() else lambda *arguments: drawn.result()
+
+
+@cache
+def _threads(process: int) -> ThreadPoolExecutor:
+    """A fork has none of its parent's threads, so it gets its own."""
+    return ThreadPoolExecutor(min(1 + JOBS, usable_cores()), "flame")
 
 
 def _plain_draw(method: Method, layout: Layout) -> Callable[..., Wide] | None:
     """Return the method's draw if it is worth a thread. Users' code never runs in one."""
-    if type(method) is not ForwardGradient:
+    if type(method) is not ForwardGradient or usable_cores() == 1:
         return None
     rule = method.perturb
     inner = rule.of if type(rule) is Split else rule
