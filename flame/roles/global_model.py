@@ -148,7 +148,7 @@ class GlobalModel:
         at, theta = cycle.progress, vector(self.weights["theta"])
         step = theta - vector(combined.weights["theta"])
         self.weights, self.state = dict(combined.weights), combined.state
-        if policies.now.server_opt != TAKE_ALL:
+        if policies.server_opt != TAKE_ALL:
             view = StepView(at, len(cycle.pool), float(theta.size))
             self.weights["theta"] = policies.step(theta, step, view)
         self.fault = non_finite(vector(self.weights["theta"]), step, cohort, at)
@@ -215,7 +215,7 @@ class GlobalModel:
     ) -> Vector:
         method, before = self._method, vector(self.weights["buffers"])
         if method.mixes_buffers:
-            merged = mixed_buffers(method, pool, before, policies.now.server_opt, view).copy()
+            merged = mixed_buffers(method, pool, before, policies.server_opt, view).copy()
         else:
             merged = averaged_buffers(method, pool, before).copy()
         is_robust = acting_type(self._condition.aggregate) != "mean"

@@ -186,7 +186,7 @@ class ServerRole(ServerParts):
             return
         self.out += self.stragglers.cancel_timers(row)
         self.spending.end(row)
-        staleness = self.policies.now.staleness
+        staleness = self.policies.staleness
         why = "not_finite" if broken else staleness.refusal(row.version, row.iteration, at)
         if why is None:
             self._accept(key, update, delta, sent)
@@ -211,7 +211,7 @@ class ServerRole(ServerParts):
         staleness = decision_records.age(
             self.condition.staleness_unit, self.cycle.progress, row, key[0]
         )
-        rate = self.policies.now.rate
+        rate = self.policies.rate
         running = self.cycle.running() if rate.wants_running else None
         utility = self.roster.members[row.node].utility
         view = RateView(staleness, utility, delta, running, row.node, further_arrays(sent))

@@ -12,7 +12,7 @@ def sizes_view(
     policies: ActivePolicies, state: RoundState, clients: int, last: Close | None, stamp: int
 ) -> SizesView:
     """Return the view at `stamp`. last: the close before; None for the first cycle."""
-    view = SizesView(policies.now.start, clients)
+    view = SizesView(policies.start, clients)
     if not policies.adapts_sizes:
         return view
     view.eligible = state.roster.count_free(stamp)
