@@ -1,7 +1,7 @@
 """Which code of flame made a run, and whether other code could have given another result.
 
-A run records a mark for each of flame's files that its world and its task compute with. The rule
-errs on one side: an edit of a selector outdates a run that used another one, too. An
+A run records a mark for each of flame's files that its world computes with. The rule errs on one
+side: an edit of a selector or a task outdates a run that used another one, too. An
 experiment makes a run again after such an edit, but after an upgrade only when it is asked to.
 
 Releases up to 0.6 recorded no such marks. Their runs are outdated as a whole.
@@ -13,8 +13,6 @@ from dataclasses import dataclass
 from functools import cache, lru_cache, reduce
 from operator import or_
 
-from flame.config.condition import Condition
-from flame.policies.plugins import outside
 from flame.system.flame_source import (
     digest_of_source,
     file_mark,
@@ -48,18 +46,6 @@ UNUSED_BY = {
     "sim": (*SHOWS_RUNS, "flame/real/"),
 }
 """Files whose edits can't change a run of this world."""
-_OF_CLASSIFIERS = ("classifier", "peft_classifier", "network", "packed_encoder", "prefix_cache")
-USED_ONLY_BY = {
-    **{f"flame/tasks/text/{name}.py": {"text"} for name in ("__init__", *_OF_CLASSIFIERS)},
-    "flame/tasks/text/": {"text", "generative", "images"},  # all load pretrained models with it
-    "flame/tasks/generative/": {"generative"},
-    "flame/tasks/images/": {"images"},
-    "flame/data/images/": {"images"},
-    "flame/networks.py": {"images", "user_task"},
-    "flame/tasks/surrogate.py": {"surrogate"},
-    "flame/tasks/toy.py": {"toy"},
-}
-"""Files that only some `task_kinds` compute with. The first entry that fits a file counts."""
 NAMED = 3
 """How many files a message names."""
 
@@ -137,43 +123,21 @@ def _edits(code: FlameCode, other: FlameCode) -> CodeEdits:
     return CodeEdits(files=tuple(files.get(name, "a file that is gone") for name in edited))
 
 
-def task_kinds(condition: Condition) -> frozenset[str]:
-    """Return the kinds of flame's tasks that this one derives from, and `user_task` for plug-ins.
-
-    It is empty for a task that derives from none, and so may use any of them.
-    """
-    homes = (base.__module__.split(".") for base in type(condition.task).__mro__)
-    kinds = {home[2] for home in homes if home[:2] == ["flame", "tasks"]} - {"task"}
-    # `external` dumps the settings, into which an algorithm may have put anything by now.
-    has_plug_ins = any(outside(condition)) or condition.external
-    return frozenset(kinds | {"user_task"} if kinds and has_plug_ins else kinds)
-
-
-def codes_in_use(world: str, condition: Condition) -> list[FlameCode]:
+def codes_in_use(world: str) -> list[FlameCode]:
     """Return the code of a run in this process: today's, and each edit that it may have loaded."""
-    kinds = task_kinds(condition)
-    first = todays_code(world, kinds)
-    later = (code_of_source(source, world, kinds) for source in later_sources())
+    first = todays_code(world)
+    later = (code_of_source(source, world) for source in later_sources())
     return [first, *(code for code in later if _edits(first, code))]
 
 
 @cache
-def todays_code(world: str | None = None, kinds: frozenset[str] = frozenset()) -> FlameCode:
-    """Return the code of this process; with a world and `task_kinds`, only what such a run uses."""
-    return code_of_source(running_source(), world, kinds)
+def todays_code(world: str | None = None) -> FlameCode:
+    """Return the code of this process; with a world, only what such a run uses."""
+    return code_of_source(running_source(), world)
 
 
-def code_of_source(
-    source: Mapping[str, bytes], world: str | None = None, kinds: frozenset[str] = frozenset()
-) -> FlameCode:
-    """Return the code that these files stand for. world, kinds: as for `todays_code`."""
+def code_of_source(source: Mapping[str, bytes], world: str | None = None) -> FlameCode:
+    """Return the code that these files stand for. world: as for `todays_code`."""
     unused = UNUSED_BY[world] if world else SHOWS_RUNS
-    used = (file for file in source if not file.startswith(unused) and is_used_by(kinds, file))
-    marks = (file_mark(file, source[file]) for file in used)
+    marks = (file_mark(file, source[file]) for file in source if not file.startswith(unused))
     return FlameCode(digest_of_source(source), "".join(marks))
-
-
-def is_used_by(kinds: frozenset[str], file: str) -> bool:
-    """Whether a run with these `task_kinds` may compute with a file."""
-    users = next((users for start, users in USED_ONLY_BY.items() if file.startswith(start)), None)
-    return not kinds or users is None or not kinds.isdisjoint(users)

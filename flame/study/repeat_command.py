@@ -22,7 +22,7 @@ from flame.launch.results.live.callback_runner import Log
 from flame.launch.run_result import Run
 from flame.store.arms import arm_of, is_finished, is_whole
 from flame.store.files.run_marks import RepeatedArm, repeated_arm
-from flame.store.flame_code import task_kinds, todays_code
+from flame.store.flame_code import todays_code
 from flame.store.provenance import flame_edits, origin_of
 from flame.store.reported_runs import list_run, report
 from flame.store.rundir import RunDir
@@ -121,7 +121,7 @@ def _conclude(outdated: Sequence[Path], end: End) -> ArmFinding:
     is_same, why = judge(run, again)
     if is_same and any(file.startswith("flame/real/") for file in flame_edits(run).files):
         return ArmFinding(name, "unknown", "only a real run shows what an edit of flame/real does")
-    codes = [*origin_of(again).flame, todays_code(run.world.kind, task_kinds(run.runnable))]
+    codes = [*origin_of(again).flame, todays_code(run.world.kind)]
     try:
         for path in outdated:
             RepeatedArm(name, is_same, [*dict.fromkeys(codes)]).write(path)

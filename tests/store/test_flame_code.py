@@ -7,20 +7,15 @@ import tokenize
 
 import pytest
 
-import flame
 from flame.store.flame_code import (
     UNUSED_BY,
-    USED_ONLY_BY,
     CodeEdits,
     FlameCode,
     code_edits,
     code_of_source,
-    codes_in_use,
-    is_used_by,
     todays_code,
 )
 from flame.system.flame_source import _COMMENT_OR_STRING, running_source, without_comments
-from flame.tasks import Toy
 from tests.store.other_code import POLICY
 
 CODE = '''"""A head."""
@@ -116,49 +111,6 @@ def test_a_comment_outdates_nothing(file):
     assert not after_edit(file, lambda text: b"# It's a comment.\n" + text)
 
 
-class OwnToy(Toy):
-    pass
-
-
-TASKS = {
-    "toy": "toy",
-    "own toy": OwnToy(),
-    "text": {"type": "text", "data": "r8"},
-    "images": {"type": "images", "data": "digits"},
-}
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("file", "outdated"),
-    [
-        (POLICY, {*TASKS}),
-        ("flame/tasks/toy.py", {"toy", "own toy"}),
-        ("flame/tasks/text/network.py", {"text"}),
-        ("flame/tasks/text/pretrained.py", {"text", "images"}),
-        ("flame/networks.py", {"images", "own toy"}),
-        ("flame/tasks/generative/task.py", set()),
-    ],
-)
-def test_an_edit_outdates_the_tasks_that_use_the_file(file, outdated):
-    today = code_of_source({**running_source(), file: b"A = 1"})
-    for name, task in TASKS.items():
-        condition = flame.Condition(baseline="fedavg", task=task, stop={"rounds": 1})
-        assert bool(code_edits(codes_in_use("sim", condition), today)) == (name in outdated)
-
-
-@pytest.mark.parametrize("kind", sorted(set().union(*USED_ONLY_BY.values())))
-def test_a_task_imports_no_file_that_its_runs_leave_out(kind):
-    """If this fails, add the kind to the entry of the imported file in `USED_ONLY_BY`."""
-    source, kinds = running_source(), frozenset([kind])
-    for file in source.keys() - {"flame/tasks/__init__.py"}:
-        if file.startswith("flame/tasks/") and is_used_by(kinds, file):
-            for module in re.findall(r"from (flame\S+) import", source[file].decode()):
-                path = module.replace(".", "/")
-                imported = f"{path}.py" if f"{path}.py" in source else f"{path}/"
-                assert is_used_by(kinds, imported), f"{file} imports {module}"
-
-
 def test_a_file_that_is_gone_counts():
     older = code_of_source({**running_source(), "flame/roles/old.py": b"A = 1"}, "sim")
     assert str(code_edits([older])) == "a file that is gone"
@@ -173,7 +125,7 @@ def test_another_release_is_named_in_place_of_its_files(monkeypatch):
 
 
 def test_the_files_that_do_not_count_exist():
-    for start in {*UNUSED_BY["real"], *UNUSED_BY["sim"], *USED_ONLY_BY}:
+    for start in {*UNUSED_BY["real"], *UNUSED_BY["sim"]}:
         assert any(file.startswith(start) for file in running_source()), start
 
 

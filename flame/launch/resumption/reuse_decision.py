@@ -151,15 +151,9 @@ def decide(request: RunRequest, open_task: OpenTask | None = opening_task) -> De
 
     open_task: loads the data if they must be compared; None takes them to be unchanged.
     """
-    refused, has_sites = list[Decision](), False
+    refused = list[Decision]()
     for run, offer in _offers(request):
         with suppress(TelemetryError):  # a damaged run is never reused
-            # Another run has shown that inputs changed, and this one didn't record which it had.
-            had = origin_of(run)
-            lacks_values = request.origin.values and had.values is None
-            if refused and run.ended and (lacks_values or (has_sites and not had.sites)):
-                continue
-            has_sites |= any(had.sites.values()) and offer.action != "compute"
             if (decision := judge(run, offer, request, open_task)).action != "compute":
                 return decision
             refused.append(decision)
