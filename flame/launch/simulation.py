@@ -26,7 +26,6 @@ from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.pool_size import combining_here, local_executor
 from flame.runtime.compute.ray_executor import Ray, inputs_of
 from flame.runtime.compute.stacked_clients import why_alone
-from flame.runtime.compute.trial_results import ReusingExecutor
 from flame.runtime.latency import latency_of
 from flame.runtime.resource_meter import Meter
 from flame.runtime.run_assembly import Roles
@@ -69,9 +68,6 @@ def simulate(
     earlier_cycles: how many cycles the run had closed when it was interrupted.
     """
     condition, world, learner = prepared.condition, prepared.world, prepared.learner
-    reason = _why_not_stacked(condition, world, learner)
-    if reason is not None:
-        inform(f"`--executor stacked` is off: {reason}")
     place = checkpoint.place if checkpoint else None
     run_files = open_books(path, "sim", "1", condition, world, learner.facts, place=place)
     if checkpoint is not None and has_moved:
@@ -85,7 +81,7 @@ def simulate(
         with closing(run_files):
             watcher.cpu = CpuLog(path, goes_on=kept is not None)
             roles = _roles(path, prepared, kept)
-            with closing(_executor(path, prepared)) as executor:
+            with closing(executor_of(path, condition, world, learner)) as executor:
                 simulation = _driver(path, prepared, roles, executor, run_files, watcher)
                 outcome = simulation.run(kept)
                 counts = executor.counts()
@@ -114,14 +110,6 @@ def _roles(path: Path, prepared: PreparedRun, kept: SimulationState | None) -> R
     if counter := form_counter(condition, facts.work, lambda: learner, path):
         roles.server.count_with(counter)
     return roles
-
-
-def _executor(path: Path, prepared: PreparedRun) -> Executor:
-    world, notes = prepared.world, prepared.notes
-    executor = executor_of(path, prepared.condition, world, prepared.learner)
-    if notes and notes.jobs and world.executor is None:  # other executors round otherwise
-        return ReusingExecutor(executor, notes.results)
-    return executor
 
 
 def _driver(
@@ -188,11 +176,6 @@ def _record_host(path: Path, here: Learner, name: str, host: Host, fallbacks: li
         )
 
 
-def _why_not_stacked(condition: Condition, world: World, learner: Learner) -> str | None:
-    is_asked = world.executor == "stacked"
-    return why_alone(condition, learner, world.allow_rounding) if is_asked else None
-
-
 def executor_of(path: Path, condition: Condition, world: World, learner: Learner) -> Executor:
     """Return the executor that computes a simulation's jobs, as its world chooses."""
     make = partial(
@@ -203,9 +186,11 @@ def executor_of(path: Path, condition: Condition, world: World, learner: Learner
         work=learner.facts.work,
         matmul_precision=world.matmul_precision,
     )
-    if world.executor not in (None, "stacked") and not learner.task.is_repeatable:
+    if world.executor == "stacked" and (why := why_alone(condition, learner, world.allow_rounding)):
+        inform(f"`--executor stacked` is off: {why}")
+    elif world.executor not in (None, "stacked") and not learner.task.is_repeatable:
         inform(f"`--executor {world.executor}` is off: the task keeps state outside its model")
-    elif world.executor is not None and not _why_not_stacked(condition, world, learner):
+    elif world.executor is not None:
         start = executor_class(world.executor, world.gpus, condition.threads)
         made: Executor = start(learner if world.executor == "stacked" else make)
         if isinstance(made, Ray):
