@@ -14,7 +14,6 @@ from collections.abc import Collection, Sequence
 import polars as pl
 
 from flame.data.number_parser import TWOFOLD, proven_signs, sign_for, signs_of
-from flame.errors import ConfigError
 
 OF_OTHER_COUNTRIES = r"\d,\d|\d\.\d{3}\.\d"
 """A file with `,` between its fields and without this has plain decimal points."""
@@ -22,15 +21,11 @@ IN_DOUBT = " (decimal sign unknown)"
 
 
 class WrittenNumbers:
-    """The columns of texts in one file. where: the file in messages.
+    """The columns of texts in one file."""
 
-    doubts: the error for each column in which `rewritten` has marked cells.
-    """
-
-    def __init__(self, columns: Sequence[pl.Series], separator: str, where: str) -> None:
-        self.doubts: dict[str, ConfigError] = {}
+    def __init__(self, columns: Sequence[pl.Series], separator: str) -> None:
         self._columns = [column.str.strip_chars() for column in columns]
-        self._separator, self._where = separator, where
+        self._separator = separator
 
     def proven(self) -> set[str]:
         """Return the decimal signs that its columns show."""
@@ -59,11 +54,6 @@ class WrittenNumbers:
             sign = sign_for(cell, proven, self._separator)
             # Without `;` between the fields, the commas of another column may be those of lists.
             if not sign or (sign == "," and not decimal and self._separator != ";"):
-                self.doubts[column.name] = ConfigError(
-                    f"{self._where} has `{cell}` in the column `{column.name}`, and doesn't show"
-                    " whether that sign sets off decimals or thousands",
-                    'give `read_columns` the decimal sign, as `decimal="."` or `decimal=","`',
-                )
                 return column.replace({cell: cell + IN_DOUBT for cell in twofold})
         return column.replace({cell: _with_one_reading(cell, sign) for cell in twofold})
 

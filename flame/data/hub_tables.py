@@ -11,16 +11,11 @@ from flame.data.text_files import Say, silent
 from flame.errors import ConfigError
 
 
-def read_splits(name: str, columns: Wanted, say: Say = silent) -> dict[str, Table]:
+def as_tables(name: str, splits: Mapping[str, Any], columns: Wanted) -> dict[str, Table]:
     """Return `train`, and those of `test` and `validation` that there are. Raises ConfigError.
 
-    name: of a data set, `NAME:CONFIG` for one of its configurations, or a folder.
+    Classes get their names, and a hidden one becomes null.
     """
-    return as_tables(name, load_splits(name, say), columns)
-
-
-def as_tables(name: str, splits: Mapping[str, Any], columns: Wanted) -> dict[str, Table]:
-    """Convert the library's splits. Classes get their names, and a hidden one becomes null."""
     if "train" not in splits:
         raise ConfigError(
             f"`{name}` has no split `train`, only {', '.join(sorted(splits))}",
@@ -44,8 +39,8 @@ def as_tables(name: str, splits: Mapping[str, Any], columns: Wanted) -> dict[str
     return tables
 
 
-def load_splits(name: str, say: Say) -> Mapping[str, Any]:
-    """Return the library's splits of a data set. Raises ConfigError."""
+def load_splits(name: str, say: Say = silent) -> Mapping[str, Any]:
+    """Return the library's splits of a data set, `NAME:CONFIG` or folder. Raises ConfigError."""
     try:
         from datasets import load_dataset, load_from_disk
     except ImportError:

@@ -3,8 +3,7 @@
 LeCun, Cortes and Burges, "The MNIST database".
 """
 
-import gzip
-import zlib
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Literal
 
@@ -12,6 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from flame.data.folder_search import check_split, find_folder
+from flame.data.text_files import read_bytes
 from flame.errors import ConfigError
 from flame.folders import check_access, data_folder
 
@@ -27,16 +27,12 @@ def read_idx(path: Path | str) -> NDArray[np.uint8]:
     check_access(path)
     if not path.is_file():
         raise ConfigError(f"there is no `{path}`", "give the path of an idx file")
-    content = path.read_bytes()
-    try:
-        if content[:2] == b"\x1f\x8b":
-            content = gzip.decompress(content)
+    with suppress(ValueError, IndexError, ConfigError):  # cut short, or damaged
+        content = read_bytes(path)
         start = 4 + 4 * content[3]
         shape = np.frombuffer(content[4:start], ">u4")
         if content[:3] == b"\0\0\x08":
             return np.frombuffer(content, np.uint8, offset=start).reshape(shape)
-    except ValueError, IndexError, EOFError, OSError, zlib.error:  # cut short, or damaged
-        pass
     raise ConfigError(f"`{path}` isn't a whole idx file of bytes", "download it again")
 
 

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from flame.data.class_numbers import number_classes
 from flame.data.json_records import column_of
-from flame.data.leaf import Leaf, Unusual
+from flame.data.leaf import Unusual, read_samples
 from flame.data.owners import owner_name
 from flame.data.pictures import Size, decode
 from flame.data.tables import Table, files_of_split, read_as_written, read_files
@@ -84,13 +84,12 @@ def _read_leaf(path: Path, split: str | None) -> tuple[NDArray[Any], Table, NDAr
     try:
         if copies_among(files):
             raise Unusual  # the general reader leaves them out, and says so
-        leaf = Leaf(files)
+        x, y, users = read_samples(files)
     except Unusual:
         table = read_files(files, path, dict.fromkeys(["user", "x", "y"], "columns="), as_warning)
         return _leaf_inputs(table, path), table, table.require("user").to_numpy()
-    labels = Table(pl.DataFrame([column_of("y", leaf.y)]), f"`{path}`")
-    users = Table([{"user": user} for user in leaf.users], f"`{path}`").require("user").to_numpy()
-    return leaf.x(), labels, np.repeat(users, leaf.counts)
+    table = Table(pl.DataFrame([column_of("y", y), column_of("user", users)]), f"`{path}`")
+    return x, table, table.require("user").to_numpy()
 
 
 def _leaf_inputs(table: Table, path: Path) -> NDArray[Any]:

@@ -176,8 +176,9 @@ def test_a_broken_sample_of_leaf_is_refused(tmp_path, x, message):
 
 @pytest.mark.slow
 def test_leaf_takes_little_more_memory_than_its_arrays(tmp_path):
-    x = np.random.default_rng(0).random((200, 784))
-    path = leaf(tmp_path / "a.json", user=(x.tolist(), [0] * len(x)))
+    x = np.random.default_rng(0).random((1000, 784))
+    users = {f"u{at}": (own.tolist(), [0] * len(own)) for at, own in enumerate(np.split(x, 40))}
+    path = leaf(tmp_path / "a.json", **users)
     tracemalloc.start()
     found = read_leaf(path)[0]
     peak = tracemalloc.get_traced_memory()[1]

@@ -70,7 +70,8 @@ def read_corpus(path: Path) -> Corpus:
         try:
             attributes = json.loads(_text(file["attributes"][()]))
             _check_task(attributes, file, path)
-            index = _index(attributes, file)
+            listed = attributes.get("index_list")
+            index = np.array(sorted(map(int, file["X"])) if listed is None else listed, np.int64)
             x, y = file["X"], file["Y"]
             rows = [
                 (_text(x[i][()]), _text(y[i][()]))
@@ -218,11 +219,6 @@ def _open(path: Path, needs: str | None = None) -> h5py.File:
     return file
 
 
-def _index(attributes: Mapping[str, Any], file: h5py.File) -> NDArray[np.int64]:
-    listed = attributes.get("index_list")
-    return np.array(sorted(map(int, file["X"])) if listed is None else listed, np.int64)
-
-
 def _vocabulary(
     vocab: Mapping[str, int] | None, names: Sequence[str]
 ) -> tuple[tuple[str, ...], dict[str, int]]:
@@ -257,22 +253,13 @@ def _split(attributes: Mapping[str, Any], index: NDArray[np.int64]) -> tuple[Pos
     one.
     """
     train, test = (
-        _read_positions(attributes.get(f"{split}_index_list"), index) for split in ("train", "test")
-    )
-    every = np.arange(len(index))
-    if train is None and test is None:
-        return nine_to_one(len(index))
-    if train is None:
-        return np.setdiff1d(every, test), test  # type: ignore[arg-type,return-value]
-    return train, np.setdiff1d(every, train) if test is None else test
-
-
-def _read_positions(numbers: Sequence[int] | None, index: NDArray[np.int64]) -> Positions | None:
-    return (
         positions(np.array(numbers, np.int64), index, "the data file's index lists")
-        if numbers
-        else None
+        for numbers in (attributes.get(f"{split}_index_list") or [] for split in ("train", "test"))
     )
+    if not len(train) and not len(test):
+        return nine_to_one(len(index))
+    rest = np.setdiff1d(np.arange(len(index)), np.concatenate([train, test]))
+    return train if len(train) else rest, test if len(test) else rest
 
 
 def positions(numbers: NDArray[np.int64], index: NDArray[np.int64], where: str) -> Positions:
@@ -291,14 +278,9 @@ def positions(numbers: NDArray[np.int64], index: NDArray[np.int64], where: str) 
 
 def _method(name: str, group: h5py.Group) -> StoredPartition:
     kind = re.split(r"_(?=clients=|alpha=)", name)[0]
-    alpha = _number(name, "alpha") if "alpha" not in group else float(group["alpha"][()])
-    clients = len(group["partition_data"])
-    return StoredPartition(name, kind, clients, alpha)
-
-
-def _number(name: str, key: str) -> float | None:
-    found = re.search(rf"{key}=([0-9.]+)", name)
-    return float(found[1]) if found else None
+    named = re.search(r"alpha=([0-9.]+)", name)
+    alpha = float(group["alpha"][()]) if "alpha" in group else float(named[1]) if named else None
+    return StoredPartition(name, kind, len(group["partition_data"]), alpha)
 
 
 def _client(group: h5py.Group, index: NDArray[np.int64], where: str) -> tuple[Positions, Positions]:

@@ -10,7 +10,7 @@ it is older than that file, and other processes by their command.
 """
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,16 +18,8 @@ from pathlib import Path
 import orjson
 import psutil
 
-from flame.launch.folder.lease import (
-    NAME as LOCK,
-)
-from flame.launch.folder.lease import (
-    Holder,
-    holder,
-)
-from flame.launch.folder.lease import (
-    age as file_age,
-)
+from flame.launch.folder.lease import NAME as LOCK
+from flame.launch.folder.lease import Holder, age, holder
 from flame.system.machine import this_host
 from flame.system.processes import process_groups
 
@@ -118,7 +110,7 @@ def _writer(run: Path, quiet_s: float) -> Holder | None:
     with suppress(OSError, ValueError):
         if not any(any(run.glob(name)) for name in (LOCK, "verdict.json", "checksums*.json")):
             changed = max(file.stat().st_mtime for file in run.glob("telemetry/*.*"))
-            if file_age(run, changed) < quiet_s:
+            if age(run, changed) < quiet_s:
                 return Holder("an unknown host", changed, is_certain=False)
     return None
 
@@ -127,7 +119,8 @@ def clean(found: Sequence[RunProcesses]) -> list[int]:
     """End processes that were left behind, first with TERM, then with KILL. Returns the pids that
     remain.
     """
-    processes = [process for each in found if each.stray for process in _processes(each.others)]
+    pids = {pid for each in found if each.stray for pid in each.others}
+    processes = [process for process in psutil.process_iter() if process.pid in pids]
     for end in (psutil.Process.terminate, psutil.Process.kill):
         for process in processes:
             with suppress(psutil.NoSuchProcess):
@@ -150,9 +143,3 @@ def _is_ours(pid: int, launched: float | None = None) -> bool:
         return any(mark in part for part in process.cmdline() for mark in OURS)
     except psutil.Error, ValueError, OverflowError:
         return False
-
-
-def _processes(pids: Sequence[int]) -> Iterator[psutil.Process]:
-    for pid in pids:
-        with suppress(psutil.NoSuchProcess):
-            yield psutil.Process(pid)

@@ -99,11 +99,8 @@ def listening() -> Iterator[StopRequest]:
 @contextmanager
 def keeping_signals() -> Iterator[None]:
     """Let signals end only the run, for a caller that acts on the verdict INTERRUPTED itself."""
-    before = _KEEPS_SIGNALS.set(True)
-    try:
+    with _KEEPS_SIGNALS.set(True):
         yield
-    finally:
-        _KEEPS_SIGNALS.reset(before)
 
 
 def request_stop(run: Path, why: str) -> None:

@@ -8,6 +8,7 @@ among several, the most free memory. This module only decides;
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import cycle
 
 from flame.core.messages import SERVER
 from flame.launch.preflight.issue import Issue, cannot
@@ -42,22 +43,17 @@ def seats(
     cores: cores to pin processes to; none for no pinning.
     """
     free = {gpu.name: gpu.free for gpu in gpus} or {"cpu": 0}
-    devices, pins = list(free), [*cores]
-    dealt = {worker: devices[number % len(devices)] for number, worker in enumerate(workers)}
-    pinned = (
-        {worker: pins[number % len(pins)] for number, worker in enumerate(workers)} if pins else {}
-    )
-    dealt[SERVER] = _emptiest(devices, dealt, free)
-    if pins:
-        pinned[SERVER] = _emptiest(pins, pinned, {})
-    return {name: Seat(device, (pinned[name],) if pins else ()) for name, device in dealt.items()}
+    devices = _deal(workers, [*free], free)
+    pins = _deal(workers, cores, {}) if cores else {}
+    return {name: Seat(device, (pins[name],) if pins else ()) for name, device in devices.items()}
 
 
-def _emptiest[P: (str, int)](
-    places: Sequence[P], taken: Mapping[str, P], free: Mapping[P, int]
-) -> P:
-    counts = Counter(taken.values())
-    return min(places, key=lambda place: (counts[place], -free.get(place, 0)))
+def _deal[P: (str, int)](
+    workers: Sequence[str], places: Sequence[P], free: Mapping[P, int]
+) -> dict[str, P]:
+    dealt = dict(zip(workers, cycle(places)))
+    counts = Counter(dealt.values())
+    return dealt | {SERVER: min(places, key=lambda place: (counts[place], -free.get(place, 0)))}
 
 
 def crowded_gpus(
@@ -84,18 +80,13 @@ def crowded_gpus(
 
 def report(placed: Mapping[str, Seat], visible: Sequence[str] = ()) -> list[str]:
     """Describe the placement, unless everything runs on the CPU unpinned. visible: all GPUs."""
-    lines = [*_by_device(placed)] if {seat.device for seat in placed.values()} != {"cpu"} else []
+    used, lines = sorted({seat.device for seat in placed.values()}), []
+    for device in used if used != ["cpu"] else ():
+        names = (name for name, seat in placed.items() if seat.device == device)
+        lines.append(f"{device}: {', '.join(names)}")
     pinned = [
         f"{name} {','.join(map(str, seat.cores))}" for name, seat in placed.items() if seat.cores
     ]
     lines += [f"cores: {', '.join(pinned)}"] if pinned else []
-    used = {seat.device for seat in placed.values()}
     idle = [name for name in visible if name not in used]
     return [*lines, f"idle: {', '.join(idle)}"] if idle else lines
-
-
-def _by_device(placed: Mapping[str, Seat]) -> Iterator[str]:
-    for device in sorted({seat.device for seat in placed.values()}):
-        yield (
-            f"{device}: {', '.join(name for name, seat in placed.items() if seat.device == device)}"
-        )

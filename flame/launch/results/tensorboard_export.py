@@ -8,8 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import polars as pl
-
 from flame.analysis.run_metrics import LearningRun
 from flame.errors import ConfigError
 
@@ -32,19 +30,14 @@ Scalar = tuple[str, float, int, float]
 
 def scalars(learned: LearningRun) -> Iterator[Scalar]:
     """Yield all scalars, ordered by tag."""
-    yield from _column(
-        learned.curve,
-        "eval",
-        "version",
-        tuple(name for name in learned.curve.columns if name not in BESIDE),
-    )
-    yield from _column(learned.rounds, "close", "cycle", CLOSED)
-
-
-def _column(frame: pl.DataFrame, group: str, step: str, names: tuple[str, ...]) -> Iterator[Scalar]:
-    for name in names:
-        for value, at, stamp in frame.select(name, step, "stamp_ns").drop_nulls().iter_rows():
-            yield f"{group}/{name}", float(value), at, stamp / 1e9
+    metrics = [name for name in learned.curve.columns if name not in BESIDE]
+    for frame, group, step, names in (
+        (learned.curve, "eval", "version", metrics),
+        (learned.rounds, "close", "cycle", CLOSED),
+    ):
+        for name in names:
+            for value, at, stamp in frame.select(name, step, "stamp_ns").drop_nulls().iter_rows():
+                yield f"{group}/{name}", float(value), at, stamp / 1e9
 
 
 def write_scalars(learned: LearningRun, folder: Path) -> int:

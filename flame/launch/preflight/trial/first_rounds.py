@@ -33,7 +33,7 @@ from flame.core.computations import (
 )
 from flame.core.time import in_seconds
 from flame.errors import ConfigError
-from flame.launch.preflight.checks.trial_findings import ignored_rows
+from flame.launch.preflight.checks.trial_findings import has_own_evaluate, ignored_rows
 from flame.launch.preflight.trial.fedavg_comparison import acting_settings, fedavg_agrees
 from flame.launch.preflight.trial.notes import JobNote, SavingJob, TrialNotes
 from flame.launch.preflight.trial.system_model import with_checked_model
@@ -124,11 +124,6 @@ def _deciding(condition: Condition) -> str:
     if isinstance(condition.method, Algorithm):
         return f"`send` of {method}"
     return f"a policy, or the server's step of {method},"
-
-
-def has_own_evaluate(condition: Condition) -> bool:
-    method = condition.method
-    return isinstance(method, Algorithm) and type(method).evaluate is not Algorithm.evaluate
 
 
 def _first_rounds(condition: Condition) -> Condition:

@@ -17,8 +17,7 @@ from torch import Tensor, nn
 from torch.overrides import TorchFunctionMode
 
 from flame.system.warning import Refusal
-from flame.tasks.generators import seeded
-from flame.tasks.pytorch.autoconfig.loss_probe import leaves_unit
+from flame.tasks.pytorch.autoconfig.loss_probe import leaves_unit, same_draws
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.model import Model, are_bytes
 from flame.tasks.pytorch.nested_tensors import map_tensors, paired_tensors, tensors
@@ -118,10 +117,8 @@ def _contrast(model: Model, samples: Samples, pictures: Tensor, divisor: int) ->
     def inputs(values: Tensor) -> list[Tensor]:
         x = map_tensors(lambda each: values / divisor if each is pictures else each, samples.x)
         seen = _LayerInputs(model.module)
-        with seeded(0), model.device.keep_generator(), torch.no_grad():
-            model.device.seed(0)
-            with _without_compiling(), seen:
-                model.outputs(model.place(x), model.place(samples.y))
+        with same_draws(model.device), torch.no_grad(), _without_compiling(), seen:
+            model.outputs(model.place(x), model.place(samples.y))
         return seen.inputs
 
     others = pictures.roll(1, 0) if len(pictures) > 1 else pictures.flip(2)

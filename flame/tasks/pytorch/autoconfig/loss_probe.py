@@ -19,6 +19,7 @@ import torch
 from torch import Tensor
 from torch.nn import Parameter
 
+from flame.tasks.device import Device
 from flame.tasks.generators import seeded
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.flat_weights import is_hollow
@@ -147,7 +148,7 @@ class Probe:
     def _forward(self) -> Any:
         self.model.set_mode(self._training)
         try:
-            with self._repeatable():
+            with same_draws(self.model.device):
                 return self.model.outputs(self._x, self.y)
         finally:
             self.model.set_mode(False)
@@ -176,17 +177,18 @@ class Probe:
 
     def _losses(self, outputs: Any, y: Any) -> Tensor | None:
         try:
-            with self._repeatable():
+            with same_draws(self.model.device):
                 return self.model.losses(outputs, y)
         except Exception:  # user code may raise anything for values that it never meets
             return None
 
-    @contextmanager
-    def _repeatable(self) -> Iterator[None]:
-        with seeded(0), self.model.device.keep_generator(), warnings.catch_warnings():
-            warnings.simplefilter("ignore")
-            self.model.device.seed(0)
-            yield
+
+@contextmanager
+def same_draws(device: Device) -> Iterator[None]:
+    """Within it, each try of the user's code draws the same numbers, and gives no warnings."""
+    with seeded(0), device.keep_generator(), warnings.catch_warnings(action="ignore"):
+        device.seed(0)
+        yield
 
 
 def is_proportional(one: Tensor, other: Tensor) -> bool:

@@ -37,6 +37,7 @@ from flame.tasks.pytorch.autoconfig.call_signature import ModelCaller
 from flame.tasks.pytorch.autoconfig.declarations import declarations_of
 from flame.tasks.pytorch.autoconfig.inferred_defaults import PROBED, InferredDefaults
 from flame.tasks.pytorch.autoconfig.loss_checks import broadcast, untrained_weights
+from flame.tasks.pytorch.autoconfig.loss_probe import same_draws
 from flame.tasks.pytorch.autoconfig.training_side_effects import (
     ModuleChanges,
     ModuleWatch,
@@ -139,8 +140,7 @@ class Trial:
             if cause := self._likely_cause():
                 raise ConfigError(error.what, error.hint + cause) from error.__cause__
             raise
-        self._find_broadcasts()
-        self._find_loss_weights()
+        self._find_mistakes_of_loss()
         self._find_bytes()
         self._find_changes(watch)
         self.restart = watch.restart(self.changes)
@@ -327,20 +327,18 @@ class Trial:
             batches = [rows[at : at + size] for rows in parts for at in range(0, len(rows), size)]
             return evaluate(self.model, lambda: map(self.data.read, batches))[0]
 
-    def _find_broadcasts(self) -> None:
+    def _find_mistakes_of_loss(self) -> None:
         name, samples = next(iter(self._tried.items()))
         own = {key: function for key in ("loss", "metrics") if (function := self._task.own(key))}
-        if own and isinstance(y := samples.y, Tensor) and y.dim() and y.numel() == samples.size:
-            with seeded(0), self.model.device.keep_generator():
-                outputs = self._caller.outputs(name, samples)
+        if not own:
+            return
+        with same_draws(self.model.device), self._task.blame("`loss`"):
+            outputs = self._caller.outputs(name, samples)
+            if isinstance(y := samples.y, Tensor) and y.dim() and y.numel() == samples.size:
                 self._found += (broadcast(key, each, outputs, y) for key, each in own.items())
-
-    def _find_loss_weights(self) -> None:
-        name, samples = next(iter(self._tried.items()))
-        if self._task.own("loss"):
-            with seeded(0), self.model.device.keep_generator(), self._task.blame("`loss`"):
-                outputs, y = self._caller.outputs(name, samples), self.model.place(samples.y)
-                self._found.append(untrained_weights(self.model, self._task.task, outputs, y))
+            if "loss" in own:
+                placed = self.model.place(y)
+                self._found.append(untrained_weights(self.model, self._task.task, outputs, placed))
 
     def _find_bytes(self) -> None:
         for name, samples in self._tried.items():
@@ -409,11 +407,9 @@ class Trial:
 
     def _find_changes(self, watch: ModuleWatch) -> None:
         name, samples = next(iter(self._tried.items()))
-        device = self.model.device
 
         def step() -> float:
-            with seeded(0), device.keep_generator():
-                device.seed(0)
+            with same_draws(self.model.device):
                 batch = self._augmented(samples)
                 outputs = self._caller.outputs(name, batch)
                 return float(self._caller.losses(name, batch, outputs).detach().mean())
@@ -447,9 +443,7 @@ class Trial:
 
         def measured(loss: Callable[[], Any]) -> float:
             try:
-                # `self.log` warns without Lightning's `Trainer`.
-                with seeded(0), device.keep_generator(), warnings.catch_warnings(action="ignore"):
-                    device.seed(0)
+                with same_draws(device):  # `self.log` would warn without Lightning's `Trainer`
                     found = loss()
                 return float((found["loss"] if isinstance(found, Mapping) else found).mean().item())
             except Exception:  # the user's code may raise anything, as it expects a `Trainer`
