@@ -77,7 +77,7 @@ LATEST_START_S = 1e11
 """Seconds since 1970 stay below this for 3000 years, and milliseconds have passed it in 1973."""
 
 
-class Question(NamedTuple):
+class TraceDoubt(NamedTuple):
     """What a file leaves open, the field of `TraceFormat` that settles it, and its choices."""
 
     what: str
@@ -112,21 +112,21 @@ def columns_of(
     return (time, rate), seconds, _unit(MBIT, given.rate_unit, table.title(rate), hint)
 
 
-def questions(table: Points, given: TraceFormat) -> Iterator[Question]:
+def questions(table: Points, given: TraceFormat) -> Iterator[TraceDoubt]:
     """Yield what neither the header nor the format says. An answer may change the later ones."""
     try:
         (time, rate), unit_s, _ = columns_of(table, given, "")
     except ConfigError:
         if not given.time and _time_place(table) is None:
-            yield Question("no single column is titled as the time", "time", _clocks(table))
+            yield TraceDoubt("no single column is titled as the time", "time", _clocks(table))
         elif not given.rate:
             rates = _names(table, bandwidth_places(table) or range(table.width))
-            yield Question("no single column is titled as the bandwidth", "rate", rates)
+            yield TraceDoubt("no single column is titled as the bandwidth", "rate", rates)
         return
     try:
         decimal = given.decimal or table.decimal_sign((time, rate))
     except ConfigError as error:
-        yield Question(error.what, "decimal", ".,")
+        yield TraceDoubt(error.what, "decimal", ".,")
         return
     of_time, of_rate = table.title(time), table.title(rate)
     is_heading = table.is_commented and not (_names_time(of_time) or names_rate(of_rate))
@@ -138,19 +138,19 @@ def questions(table: Points, given: TraceFormat) -> Iterator[Question]:
     is_settled = given.time or (given.time_unit and not names_rate(of_time))
     if has_header and not (is_clock or is_settled):
         what = f"`{of_time}` isn't titled as the time at which each rate begins"
-        yield Question(what, "time", _clocks(table))
+        yield TraceDoubt(what, "time", _clocks(table))
     # Prose may be about anything, so a unit in it is only a reason to ask.
     prose = f"{table.prose} {of_time} {'' if has_header else of_rate}"
     if not given.time_unit:
         if start_s > LATEST_START_S:
-            yield Question("its first time is too late for seconds", "time_unit", FINER)
+            yield TraceDoubt("its first time is too late for seconds", "time_unit", FINER)
         elif len(_named(SECONDS, of_time)) != 1 and (units := _others(SECONDS, prose)):
-            yield Question(f"its text has the unit `{units[0]}`", "time_unit", ["s", *units])
+            yield TraceDoubt(f"its text has the unit `{units[0]}`", "time_unit", ["s", *units])
     if not given.rate_unit:
         if has_header and (len(_named(MBIT, of_rate)) != 1 or PART_OF_UNIT.search(of_rate)):
-            yield Question(f"`{of_rate}` has no known unit", "rate_unit", USUAL_UNITS)
+            yield TraceDoubt(f"`{of_rate}` has no known unit", "rate_unit", USUAL_UNITS)
         elif not has_header and (units := _others({**MBIT, AMOUNT: 0.0}, prose)):
-            yield Question(f"its text has the unit `{units[0]}`", "rate_unit", USUAL_UNITS)
+            yield TraceDoubt(f"its text has the unit `{units[0]}`", "rate_unit", USUAL_UNITS)
 
 
 def _clocks(table: Points) -> list[int | str]:
