@@ -1,10 +1,9 @@
 """What all loops of local steps have in common: on vectors, in a torch module, or in a stack."""
 
-from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple, cast
+from collections.abc import Callable
+from typing import Any, cast
 
-from flame.methods.method import Answer, Bag, Given
-from flame.vectors import Vector
+from flame.methods.method import Given
 
 Correction = Callable[[Any, Any, Given], Any]
 """A method's `correct_gradient`."""
@@ -17,14 +16,3 @@ def per_tensor[Hook: Callable[..., Any]](correct_gradient: Hook) -> Hook:
     """
     cast(Any, correct_gradient).per_tensor = True
     return correct_gradient
-
-
-class StepLoop(NamedTuple):
-    """A loop with its optimizer, for one assignment.
-
-    descend: takes a step on each batch, from x (p,).
-    state: returns that of the optimizer.
-    """
-
-    descend: Callable[[Iterable[Any], Given, Vector], Answer]
-    state: Callable[[], Bag]

@@ -1,7 +1,7 @@
 """The optimizer of local training: plain SGD in NumPy, or any optimizer of torch."""
 
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple, Protocol
+from typing import Any
 
 from pydantic import ConfigDict, JsonValue, model_validator
 
@@ -15,30 +15,6 @@ Step = Callable[[Vector, Vector], Vector]
 FALSE = ("false", "f", "no", "n", "off", "0", "none", "null", "disabled")
 LINEAR = ("momentum", "nesterov", "weight_decay")
 """Options of SGD with which theta - x remains a weighted sum of gradients."""
-
-
-class Steps(Protocol):
-    """An optimizer during one round of local training."""
-
-    def step(self, x: Vector, gradient: Vector) -> Vector:
-        """Return the next x (p,) as a new array."""
-        ...
-
-    def state(self) -> Bag:
-        """Return the optimizer's state as arrays."""
-        ...
-
-
-class PlainSteps(NamedTuple):
-    """x <- x - lr gradient."""
-
-    lr: float
-
-    def step(self, x: Vector, gradient: Vector) -> Vector:
-        return x - self.lr * gradient
-
-    def state(self) -> Bag:
-        return {}
 
 
 class Optimizer(Frozen):
@@ -66,20 +42,23 @@ class Optimizer(Frozen):
         """Whether a step is x - lr gradient."""
         return self.type == "SGD" and not self.options
 
-    def start(self, lr: float, layout: Layout, state: Bag | None = None) -> Steps:
-        """Start with a fresh state, or with a state that `Steps.state` returned.
+    def start(
+        self, lr: float, layout: Layout, state: Bag | None = None
+    ) -> tuple[Step, Callable[[], Bag]]:
+        """Return the step, and a getter of its state. It begins afresh, or with such a state.
 
         Raises ConfigError if torch has no such optimizer, or rejects its options.
         """
         if self.is_plain:
-            return PlainSteps(lr)
+            return (lambda x, gradient: x - lr * gradient), dict
         for name, value in self.options.items():
             if isinstance(value, str) and value.strip().lower() in FALSE:
                 what = f"`optimizer.{name}` is the text `{value}`, which torch would take for true"
                 raise ConfigError(what, "give true or false, without quotes")
         from flame.methods.steps.torch_optimizers import TorchSteps
 
-        return TorchSteps(self.type, self.options, lr, layout, state or {})
+        steps = TorchSteps(self.type, self.options, lr, layout, state or {})
+        return steps.step, steps.state
 
     def reach(self, steps: int, lr: float, mu: float = 0.0) -> float:
         """Return a: the sum of the weights of the gradients in (theta - x) / lr (FedNova, Wang et
