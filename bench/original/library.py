@@ -45,7 +45,7 @@ def compute_with_library(file):
 def compare(python):
     from flame.config.experiments import load
     from flame.tasks.task import Setting
-    from flame.tasks.text import data
+    from flame.tasks.text.data import partitions
     from flame.tasks.text.inputs import TextInputs
     from flame.tasks.text.pretrained import locate
 
@@ -54,7 +54,7 @@ def compare(python):
     rule = condition.task.model_copy(update={"data": "r8", "tokens": TOKENS})
     task, pretrained = rule.open(setting), locate(rule.model)
     start, rows = task.parameters.flat.clone(), task.rows(setting.clients[0])
-    inputs = TextInputs(data.load("r8", setting).columns, pretrained, TOKENS)
+    inputs = TextInputs(partitions.load("r8", setting).columns, pretrained, TOKENS)
     texts = torch.stack([torch.tensor(each) for each in inputs.arrays]).long()
     rows = rows[texts[1, rows].sum(1).argsort(stable=True)[:ROWS].numpy()]  # these have padding
     # Biases start at zero, and wouldn't be tested there.

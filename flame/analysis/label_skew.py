@@ -19,7 +19,7 @@ from flame.methods.bins import OnBins
 from flame.policies.partition import NiidLabel
 from flame.tasks.task import Setting
 from flame.tasks.text import Text
-from flame.tasks.text.data import load
+from flame.tasks.text.data.partitions import load
 
 Positions = NDArray[np.int64]
 Mix = NDArray[np.float64]

@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 from flame.cli import app
 from flame.policies.partition import NiidLabel
 from flame.tasks.task import Setting
-from flame.tasks.text.data import load
+from flame.tasks.text.data.partitions import load
 
 
 def ask(*args: str, code: int = 0) -> str:

@@ -36,7 +36,7 @@ PLAIN: dict[str, Any] = {
 def data(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """A generated data set of 72 training and 16 test lines, divided among three clients."""
     from flame.data.corpora.fednlp import Corpus, write_corpus
-    from flame.tasks.text.data import ensure_partition
+    from tests.tasks.text.stored_partitions import ensure_partition
 
     folder, rng = tmp_path_factory.mktemp("data"), np.random.default_rng(1)
     labels = rng.integers(0, len(LABELS), 88)

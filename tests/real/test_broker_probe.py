@@ -8,6 +8,7 @@ import orjson
 import pytest
 
 from flame.cli import consoles
+from flame.data.corpora.storage import prepare
 from flame.data.corpora.text_tables import corpus
 from flame.errors import ConfigError
 from flame.folders import data_folder
@@ -21,7 +22,6 @@ from flame.real.processes.broker_probe import (
 )
 from flame.real.transport.mqtt_link import Raw
 from flame.real.transport.packet_seals import KEY, KEY_BYTES, write_key
-from flame.tasks.text.data import prepare
 
 
 def test_common_and_different_data_sets_are_named() -> None:

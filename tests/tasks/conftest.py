@@ -11,8 +11,8 @@ from flame.config import Condition
 from flame.data.corpora.fednlp import Corpus, write_corpus
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner
-from flame.tasks.text.data import ensure_partition
 from flame.tasks.text.pretrained import locate
+from tests.tasks.text.stored_partitions import ensure_partition
 
 WORDS = (
     "oil",

@@ -27,8 +27,7 @@ from flame.tasks.text.prompt_template import LABEL, FilledField, PromptTemplate
 class TextInputs:
     """The texts of a data set for one model.
 
-    tokens, template: as in `flame.Text`.
-    attends_padding: the attention mask is all ones.
+    tokens, template, padding: as in `flame.Text`.
     """
 
     def __init__(
@@ -37,11 +36,11 @@ class TextInputs:
         pretrained: Pretrained,
         tokens: int,
         template: str | None = None,
-        attends_padding: bool = False,
+        padding: str = "fixed",
     ) -> None:
         """Raises ConfigError if the template doesn't fit the data."""
-        self._data, self._pretrained, self._tokens = data, pretrained, tokens
-        self._attends_padding = attends_padding
+        self._data, self.pretrained, self.tokens = data, pretrained, tokens
+        self.template, self.padding = template, padding
         self._template = PromptTemplate(template) if template else None
         self._named = self._template.columns if self._template else []
         self._columns = {**data.fields} if data.has_several else {"text": data.texts, **data.fields}
@@ -60,21 +59,21 @@ class TextInputs:
             self._cut_rows(lambda: tokenized)  # stores them for `notes`
             return tokenized.arrays
 
-        ids, mask, *marks = self._data.token_ids(self._key, self._tokens, tokenize)
-        return ids, np.ones_like(mask) if self._attends_padding else mask, *marks
+        ids, mask, *marks = self._data.token_ids(self._key, self.tokens, tokenize)
+        return ids, np.ones_like(mask) if self.padding == "attended" else mask, *marks
 
     def label_words(self, words: Mapping[str, str] | None) -> LabelWords | None:
         """Return the tokens of the classes' words, if any are given. Raises ConfigError."""
         if not words or not self._template:
             return None
-        return LabelWords(self._pretrained, self._template.before_label, words, self._data.vocab)
+        return LabelWords(self.pretrained, self._template.before_label, words, self._data.vocab)
 
     def notes(self) -> Iterator[str]:
         """Yield a line about texts that are cut, and about each column that isn't read."""
         if len(cut := self._cut_rows(self._tokenize)):
             yield (
                 f"{len(cut)} of {len(self._data.texts)} texts are cut to `task.tokens`"
-                f" ({self._tokens})"
+                f" ({self.tokens})"
             )
         if self._template and self._data.has_several:
             unread = (name for name in self._columns if name not in self._named)
@@ -96,10 +95,10 @@ class TextInputs:
         if self._template:
             tokenized = self._prompts.tokenize(self._rows())
             ids, mask, *_ = tokenized.arrays
-            self._pretrained.check_known(ids[mask > 0], self._pretrained.tokenizer())
+            self.pretrained.check_known(ids[mask > 0], self.pretrained.tokenizer())
             return tokenized
         first, second = self._segments()
-        return self._pretrained.tokenize(first, self._tokens, second)
+        return self.pretrained.tokenize(first, self.tokens, second)
 
     def _cut_rows(self, tokenize: Callable[[], TokenizedTexts]) -> NDArray[np.int32]:
         """Return the numbers of the texts that are cut, from the cache if it has them."""
@@ -107,7 +106,7 @@ class TextInputs:
         def find(_: object) -> NDArray[np.int32]:
             return np.flatnonzero(tokenize().is_cut).astype(np.int32)
 
-        return self._data.token_ids(f"{self._key}-cut", self._tokens, find)
+        return self._data.token_ids(f"{self._key}-cut", self.tokens, find)
 
     def _segments(self) -> tuple[list[str], list[str] | None]:
         """Return the uncut texts, and their partners: all columns after the first, joined."""
@@ -123,7 +122,7 @@ class TextInputs:
     @cached_property
     def _prompts(self) -> PromptTokenizer:
         assert self._template is not None
-        return PromptTokenizer(self._template, self._pretrained, self._tokens)
+        return PromptTokenizer(self._template, self.pretrained, self.tokens)
 
 
 # ---- Rows of texts in a template, as tokens.

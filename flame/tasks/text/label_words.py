@@ -16,7 +16,7 @@ from torch import Tensor, nn
 from flame.errors import ConfigError, unknown
 from flame.tasks.generators import seeded
 from flame.tasks.text.adapter_modules import replace_at
-from flame.tasks.text.pretrained import MODEL_OPTIONS, Pretrained
+from flame.tasks.text.pretrained import Pretrained
 
 TRANSFORMS = {"distilbert": ("vocab_transform", "activation", "vocab_layer_norm")}
 """The modules of a transform, where a model doesn't declare them in the order of their use."""
@@ -84,14 +84,9 @@ class LabelWords:
         )
 
     def _load(self) -> Any:
-        import transformers
-
         pretrained = self._pretrained
-        loader = getattr(transformers, f"AutoModelFor{pretrained.word_head}")
-        with pretrained.loading("model"), seeded(0):
-            model, found = loader.from_pretrained(
-                pretrained.path, dtype=torch.float32, output_loading_info=True, **MODEL_OPTIONS
-            )
+        with seeded(0):
+            model, found = pretrained.model_with(pretrained.word_head, dtype=torch.float32)
         if found["missing_keys"]:
             raise pretrained.without_words(f"it lacks `{min(found['missing_keys'])}`")
         return model.eval().requires_grad_(False)

@@ -143,7 +143,6 @@ class Network:
         self._pretrained, self._trainable, self.device = pretrained, trainable, device
         self._seed, self._texts = seed, texts
         self._pooling, self._kernels = pooling, kernels
-        self._whole: nn.Module | None = None
         self.words = words
         self._transform: nn.Module | None
         self._transform, head = words.load_top() if words else (None, _zeros(pretrained, classes))
@@ -157,15 +156,13 @@ class Network:
         if self._inside:
             self.cut = self.cut or 0
         self.stage = _stage(trainable, self.cut, self._inside)
-        top = (
-            None
-            if trainable.type == "head"
-            else insert_modules(self._layers(self.cut, None), pretrained, trainable)
-        )
-        if top is not None and self._inside:
-            top = replace_at(top, self._layer(self.cut), AboveFeedForward)
-        is_cut_in_last = self._inside and self.cut == pretrained.layers - 1
-        top = None if top is None else self._packed(top, has_last_layer=not is_cut_in_last)
+        top = None
+        if trainable.type != "head":
+            top = insert_modules(self._layers(self.cut, None), pretrained, trainable)
+            if self._inside:
+                top = replace_at(top, self._layer(self.cut), AboveFeedForward)
+            is_cut_in_last = self._inside and self.cut == pretrained.layers - 1
+            top = self._packed(top, has_last_layer=not is_cut_in_last)
         self.top = device.hold(self._classifier(top, head, self.cut is None))
         chosen = trainable_names(self.top, pretrained, trainable)
         held = {name: device.get(values) for name, values in self.top.named_parameters()}
@@ -223,15 +220,14 @@ class Network:
         by_row = self._kernels.product is not None
         return Packed(encoder, STACKS[self._pretrained.kind], first_only, by_row)
 
-    def _whole_encoder(self) -> nn.Module:
-        if self._whole is None:
-            encoder = self._pretrained.encoder(self._seed)
-            if len(self._texts):
-                self._pretrained.try_on(encoder, *self._texts)
-                if self._pooling != "mean":
-                    self._check_first_token(encoder)
-            self._whole = self.device.hold(encoder)
-        return self._whole
+    @cached_property
+    def _whole(self) -> nn.Module:
+        encoder = self._pretrained.encoder(self._seed)
+        if len(self._texts):
+            self._pretrained.try_on(encoder, *self._texts)
+            if self._pooling != "mean":
+                self._check_first_token(encoder)
+        return self.device.hold(encoder)
 
     @torch.no_grad()
     def _check_first_token(self, encoder: nn.Module) -> None:
@@ -249,7 +245,7 @@ class Network:
 
     def _lower(self) -> nn.Module:
         if self.stage == "pooled":
-            return self._whole_encoder()
+            return self._whole
         if not self._inside:
             return self._layers(0, self.cut)
         lower, last = self._layers(0, (self.cut or 0) + 1), self._layer(self.cut)
@@ -261,7 +257,7 @@ class Network:
         """The encoder with layers start to stop only, sharing the weights; from layer 1 on it takes
         activations for embeddings.
         """
-        encoder = self._whole_encoder()
+        encoder = self._whole
         if start is None or (start, stop) == (0, None):
             return encoder
         stack = STACKS[self._pretrained.kind]

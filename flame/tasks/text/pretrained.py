@@ -152,6 +152,19 @@ class Pretrained:
             )
         return model.eval().requires_grad_(False)
 
+    def model_with(self, head: str, **options: Any) -> tuple[Any, dict[str, Any]]:
+        """Load it with a head such as `CausalLM`, or with none. Also returns which tensors were
+        missing, unexpected or mismatched. Raises ConfigError.
+        """
+        import transformers
+
+        with self.loading("model"):
+            kind = getattr(transformers, f"AutoModelFor{head}" if head else "AutoModel")
+            model, found = kind.from_pretrained(
+                self.path, output_loading_info=True, **options, **MODEL_OPTIONS
+            )
+        return model, found
+
     def _load(
         self, names: dict[str, str] | None = None
     ) -> tuple["nn.Module", list[str], list[str]]:
@@ -160,18 +173,9 @@ class Pretrained:
 
         names: patterns of names in the checkpoint, and what they are replaced with.
         """
-        import torch
-        from transformers import AutoModel
-
-        with self.loading("model"):
-            model, found = AutoModel.from_pretrained(
-                self.path,
-                attn_implementation="eager",
-                dtype=torch.float32,
-                output_loading_info=True,
-                key_mapping=names,
-                **MODEL_OPTIONS,
-            )
+        model, found = self.model_with(
+            "", attn_implementation="eager", dtype="float32", key_mapping=names
+        )
         model.config.use_cache = False  # it is for generating text
         whole = dict(model.named_parameters())
         if model.config.is_encoder_decoder:
@@ -231,6 +235,15 @@ class Pretrained:
                 "use a model for their language",
             )
 
+    def check_vocabulary(self, largest_id: int, words: int) -> None:
+        """Raise ConfigError unless a model with so many embeddings has one for this token."""
+        if largest_id >= words:
+            raise ConfigError(
+                f"the tokenizer of `{self.path}` has a token {largest_id}, and the model has"
+                f" {words} tokens",
+                "copy the model's own tokenizer there",
+            )
+
     def try_on(self, encoder: "nn.Module", ids: NDArray[np.int32], mask: NDArray[np.int32]) -> None:
         """Encode the longest of these texts; ids, mask (n, tokens).
 
@@ -257,12 +270,7 @@ class Pretrained:
                     "lower `task.tokens`",
                 ) from None
             raise self._unfit(" ".join(str(error).split())[:200]) from error
-        if largest >= words:
-            raise ConfigError(
-                f"the tokenizer of `{self.path}` has a token {largest}, and the model has {words}"
-                " tokens",
-                "copy the model's own tokenizer there",
-            )
+        self.check_vocabulary(largest, words)
         raise self._unfit(f"its activations are {x.shape[-1]} wide, not {self.hidden}")
 
     def _unfit(self, why: str) -> ConfigError:

@@ -27,7 +27,7 @@ from flame.tasks.pytorch.subclass_hooks import Adapt
 from flame.tasks.pytorch.task import Data, TorchTask
 from flame.tasks.task import Rows, Setting
 from flame.tasks.text.differentiation_modes import Variants
-from flame.tasks.text.pretrained import MODEL_OPTIONS, Pretrained
+from flame.tasks.text.pretrained import Pretrained
 from flame.tasks.text.trainable import PeftLora
 
 Head = Literal["CausalLM", "MaskedLM", "Seq2SeqLM", "SequenceClassification", "ImageClassification"]
@@ -87,11 +87,7 @@ class Tuned:
     def check_fits(self, largest_id: int, length: int) -> None:
         """Raise ConfigError if the vocabulary or the positions of the model don't suffice."""
         path, words = self.pretrained.path, len(self.module.get_input_embeddings().weight)
-        if largest_id >= words:
-            raise ConfigError(
-                f"the tokenizer of `{path}` has a token {largest_id}, and the model has {words}",
-                "copy the model's own tokenizer there",
-            )
+        self.pretrained.check_vocabulary(largest_id, words)
         if 0 < (positions := self.positions) < length:
             raise ConfigError(
                 f"a sample has {length} tokens, and `{path}` has {positions} positions"
@@ -149,17 +145,10 @@ class Tuned:
 
     def _load(self) -> tuple[Any, list[str]]:
         """Return the model, and the names of its modules that train whole beside LoRA."""
-        import transformers
-
         classifies = self._head.endswith("Classification")
-        with self.pretrained.loading("model"):
-            model, found = getattr(transformers, f"AutoModelFor{self._head}").from_pretrained(
-                self.pretrained.path,
-                output_loading_info=True,
-                ignore_mismatched_sizes=classifies,
-                **self._options,
-                **MODEL_OPTIONS,
-            )
+        model, found = self.pretrained.model_with(
+            self._head, ignore_mismatched_sizes=classifies, **self._options
+        )
         new = sorted({*found["missing_keys"], *(each[0] for each in found["mismatched_keys"])})
         base = f"{model.base_model_prefix}."
         for name in new:
@@ -282,13 +271,15 @@ class TunedTask(TorchTask):
             self.tuned.check_saved(folder, x)
 
     @torch.no_grad()
-    def try_on(self, rows: Rows) -> None:
+    def try_on(
+        self,
+        rows: Rows,
+        what: str = "the longest sample",
+        remedy: str = "lower `task.tokens`, or use another model",
+    ) -> None:
         """Raise ConfigError if the model fails on these rows."""
         try:
             self.objective(rows).forward()
         except Exception as error:  # of any kind: its architecture may be for something else
-            raise ConfigError(
-                f"`{self.tuned.pretrained.path}` fails on the longest sample:"
-                f" {' '.join(str(error).split())[:200]}",
-                "lower `task.tokens`, or use another model",
-            ) from error
+            name, said = self.tuned.pretrained.origin[0], " ".join(str(error).split())[:200]
+            raise ConfigError(f"`{name}` fails on {what}: {said}", remedy) from error

@@ -13,10 +13,9 @@ import transformers
 from huggingface_hub import constants, hf_hub_download
 from safetensors.torch import load_file
 
-from flame.data.corpora.storage import read_prepared
+from flame.data.corpora.storage import prepare, read_prepared
 from flame.data.hub_downloads import SMALL_FILES
 from flame.errors import ConfigError
-from flame.tasks.text.data import prepare
 from flame.tasks.text.pretrained import downloaded, locate
 from tests.tasks.hub import serving, sha
 

@@ -16,12 +16,14 @@ from flame.data.corpora.fednlp import (
     write_corpus,
     write_partition,
 )
-from flame.data.corpora.storage import partition_file, read_prepared
+from flame.data.corpora.sources import PREPARED
+from flame.data.corpora.storage import find, partition_file, prepare, read_prepared
 from flame.errors import ConfigError
 from flame.policies.partition import NiidLabel, PartitionRule, Uniform
 from flame.policies.policy import Policy
 from flame.tasks.task import Setting
-from flame.tasks.text.data import PREPARED, ensure_partition, find, load, partition, prepare
+from flame.tasks.text.data.partitions import load
+from tests.tasks.text.stored_partitions import ensure_partition
 
 TEXT = h5py.string_dtype("utf-8")
 
@@ -182,7 +184,7 @@ class TestPartitions:
         name = ensure_partition(data, "niid_label", 4, 0.5)
         assert name == "niid_label_clients=4_alpha=0.5"
         before = partition_file(data).read_bytes()
-        assert partition("news", "niid_label", 4, 0.5, folder) == name
+        assert ensure_partition(find("news", folder), "niid_label", 4, 0.5) == name
         assert partition_file(data).read_bytes() == before
 
     @pytest.mark.slow
@@ -225,7 +227,7 @@ class TestPartitions:
     def test_one_made_on_demand_equals_the_stored_one(self, folder):
         made = load("news", setting(NiidLabel(alpha=0.1)), folder)
         assert not partition_file(find("news", folder)).exists()
-        partition("news", "niid_label", 4, 0.1, folder)
+        ensure_partition(find("news", folder), "niid_label", 4, 0.1)
         assert load("news", setting(NiidLabel(alpha=0.1)), folder).digest == made.digest
 
     def test_one_that_names_unknown_samples_is_an_error(self, folder):

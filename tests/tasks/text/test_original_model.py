@@ -16,7 +16,7 @@ from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.prefix_cache import fill_cache
 from flame.tasks.task import Setting
 from flame.tasks.text import Text
-from flame.tasks.text.data import load
+from flame.tasks.text.data.partitions import load
 from flame.tasks.text.inputs import TextInputs
 from flame.tasks.text.pretrained import locate
 from flame.vectors import vector

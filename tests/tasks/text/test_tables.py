@@ -8,12 +8,14 @@ import numpy as np
 import polars as pl
 import pytest
 
+from flame.data.corpora.storage import find, prepare
 from flame.data.corpora.text_tables import agnews, corpus, from_files, read_rows
 from flame.errors import ConfigError
 from flame.policies.partition import Uniform
 from flame.tasks.task import Setting
-from flame.tasks.text.data import load, partition, prepare
+from flame.tasks.text.data.partitions import load
 from tests.recorded import shared
+from tests.tasks.text.stored_partitions import ensure_partition
 
 
 def write(path: Path, *lines: str) -> Path:
@@ -48,7 +50,7 @@ def test_ag_news_keeps_its_test_rows_and_names_its_classes(tmp_path):
 
 def test_ag_news_is_prepared_and_partitioned_on_demand(tmp_path):
     prepare("agnews", tmp_path / "data", origin=ag_folder(tmp_path))
-    assert partition("agnews", "uniform", 3, folder=tmp_path / "data") == "uniform_clients=3"
+    assert ensure_partition(find("agnews", tmp_path / "data"), "uniform", 3) == "uniform_clients=3"
     got = load("agnews", Setting(1, ("t0", "t1", "t2"), Uniform()), tmp_path / "data")
     assert [len(rows) for rows in (*got.parts.values(), got.test)] == [4, 4, 4, 4]
 

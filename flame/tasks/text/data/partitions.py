@@ -135,19 +135,6 @@ def store_partition(held: Prepared, rule: PartitionRule, clients: int) -> str:
     return name
 
 
-def ensure_partition(data: Path, kind: str, clients: int, alpha: float = 1.0) -> str:
-    """Store a `uniform` or `niid_label` partition beside a data file, and return its name."""
-    rule = Uniform() if kind == "uniform" else NiidLabel(alpha=alpha)
-    return store_partition(read_prepared(data), rule, clients)
-
-
-def partition(
-    name: str, kind: str, clients: int, alpha: float = 1.0, folder: Path | None = None
-) -> str:
-    """Like `ensure_partition`, for a data set by its name."""
-    return ensure_partition(find(name, folder or data_folder()), kind, clients, alpha)
-
-
 def _deal(held: Prepared, rule: PartitionRule, clients: int, split: str) -> list[Positions]:
     rows: Positions = getattr(held, split)
     path = (name_of(rule, clients), split) if isinstance(rule, Uniform | NiidLabel) else ("own",)
