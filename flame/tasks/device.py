@@ -14,7 +14,7 @@ The launcher keeps a few hundred MB on the GPU, so one in exclusive mode needs `
 """
 
 import gc
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import reduce
@@ -52,28 +52,28 @@ def gpus() -> int:
     return torch.cuda.device_count() if torch.cuda.is_available() else 0
 
 
-def choose_device(asked: str, count: Callable[[], int] = gpus) -> str:
+def choose_device(asked: str) -> str:
     """Return the device for one process: `cpu`, `mps` or `cuda:N`.
 
     Raises ConfigError like `list_devices`.
     """
-    return list_devices(asked, count)[0]
+    return list_devices(asked)[0]
 
 
-def list_devices(asked: str, count: Callable[[], int] = gpus) -> list[str]:
+def list_devices(asked: str) -> list[str]:
     """Return the devices that a `device` setting stands for.
 
     Raises ConfigError if one doesn't exist.
     """
     if asked == "auto":
-        return _device_names(count()) or ["mps" if _has_mps() else "cpu"]
+        return visible() or ["mps" if _has_mps() else "cpu"]
     if asked == "mps" and not _has_mps():
         raise ConfigError(
             "`device: mps` isn't available: torch finds no GPU of Apple here", USE_ANOTHER
         )
     if not asked.startswith("cuda"):
         return [asked]
-    here, numbers = count(), asked.partition(":")[2] or "0"
+    here, numbers = gpus(), asked.partition(":")[2] or "0"
     wanted = (
         list(range(max(here, 1)))
         if numbers == "all"
@@ -123,13 +123,9 @@ def _as_tensor(values: NDArray[Any]) -> "torch.Tensor":
     return from_dlpack(np.require(values, requirements=["C", "A"]))
 
 
-def _device_names(count: int) -> list[str]:
-    return [f"cuda:{number}" for number in range(count)]
-
-
 def visible() -> list[str]:
     """Return all GPUs that torch can use."""
-    return _device_names(gpus())
+    return [f"cuda:{number}" for number in range(gpus())]
 
 
 def free(name: str) -> int:

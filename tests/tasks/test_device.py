@@ -41,8 +41,11 @@ def never() -> int:
         ("cuda:1", cards(2), "cuda:1"),
     ],
 )
-def test_a_setting_stands_for_a_device(asked: str, count: Callable[[], int], name: str) -> None:
-    assert choose_device(asked, count) == name
+def test_a_setting_stands_for_a_device(
+    asked: str, count: Callable[[], int], name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flame.tasks.device.gpus", count)
+    assert choose_device(asked) == name
 
 
 @pytest.mark.parametrize(
@@ -55,10 +58,11 @@ def test_a_setting_stands_for_a_device(asked: str, count: Callable[[], int], nam
     ],
 )
 def test_an_unavailable_device_is_refused_with_a_remedy(
-    asked: str, count: Callable[[], int], says: str
+    asked: str, count: Callable[[], int], says: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("flame.tasks.device.gpus", count)
     with pytest.raises(ConfigError, match=says) as error:
-        choose_device(asked, count)
+        choose_device(asked)
     assert "`device: " in error.value.hint
 
 

@@ -15,8 +15,9 @@ from flame.methods.algorithm.jobs import Offer
 from flame.methods.algorithm.lost_writes import Lost, current_trial, report, watched
 from flame.methods.algorithm.message import HOLD
 from flame.methods.algorithm.server_state import Stored
-from flame.methods.algorithm.tensor_conversion import has_sparse, listed, to_arrays
+from flame.methods.algorithm.tensor_conversion import has_sparse, to_arrays
 from flame.methods.algorithm.wire_format import Wire, frozen_among
+from flame.tasks.pytorch.autoconfig.training_side_effects import listed
 
 CHECKED_NOTES = 64
 """After the trial, the notes are checked in one of so many calls."""

@@ -13,7 +13,6 @@ from flame.core.tensor import ITEM_BYTES
 from flame.errors import ConfigError
 from flame.methods.algorithm.wire_format import Arrays
 from flame.methods.method import Bag
-from flame.tasks.pytorch.autoconfig.training_side_effects import listed as listed  # noqa: PLC0414
 from flame.tensors import safetensors_codec
 from flame.vectors import same_bytes, vector
 

@@ -83,14 +83,18 @@ def test_too_little_free_memory_names_the_device_the_need_and_a_remedy() -> None
     ],
 )
 def test_gpus_can_be_selected_by_name_or_all_at_once(
-    asked: str, count: int, wanted: list[str]
+    asked: str, count: int, wanted: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert list_devices(asked, lambda: count) == wanted
+    monkeypatch.setattr("flame.tasks.device.gpus", lambda: count)
+    assert list_devices(asked) == wanted
 
 
 @pytest.mark.parametrize(("asked", "count"), [("cuda:0,1,2", 2), ("cuda:all", 0)])
-def test_more_gpus_than_there_are_is_refused(asked: str, count: int) -> None:
-    assert_refused(lambda: list_devices(asked, lambda: count), asked, "device: auto")
+def test_more_gpus_than_there_are_is_refused(
+    asked: str, count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flame.tasks.device.gpus", lambda: count)
+    assert_refused(lambda: list_devices(asked), asked, "device: auto")
 
 
 def test_the_report_lists_the_placement_and_idle_devices() -> None:
