@@ -28,6 +28,7 @@ from flame.core.time import SECOND
 from flame.cumulative_costs import COSTS, OPTIONAL, PLAIN_NAMES, TARGET_COLUMNS
 from flame.errors import ConfigError
 from flame.methods.baselines.centralized import Centralized
+from flame.methods.baselines.fedbn import FedBn
 from flame.methods.baselines.local_only import LocalOnly
 from flame.policies.plugins import is_external
 from flame.policies.server_log import BUILT_IN
@@ -295,7 +296,7 @@ class LearningRun:
     @cached_property
     def has_personal_layers(self) -> bool:
         """Whether its server never gets some layers of the clients' models, unlike Ditto's."""
-        if self.run.inherited.method.type == "fedbn":  # only a model without norms needs no scores
+        if isinstance(self.run.inherited.method, FedBn):  # without norms it needs no such scores
             return "held_out" in self.curve
         return may_have_personal_layers(self.run)
 
