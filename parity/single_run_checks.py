@@ -7,10 +7,9 @@ found nothing to check doesn't pass.
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
+from parity.measures.exact_comparison import SHOWN, not_equal
 from parity.run_pair import Run
-from parity.rung import Finding, failed, not_applicable, passed
-
-SHOWN = 5
+from parity.rung import Finding, not_applicable, passed
 
 
 @dataclass(slots=True)
@@ -40,10 +39,6 @@ def check_each_run(
     nothing = [side for side, one in results if one.n == 0 and not one.faults]
     if nothing:
         return not_applicable(f"{' and '.join(nothing)}: no {things}")
-    return _judged(results, things)
-
-
-def _judged(results: Sequence[tuple[str, CheckResult]], things: str) -> Finding:
     n = sum(one.n for _, one in results)
     wrong = [(side, fault) for side, one in results for fault in one.faults]
     if not wrong:
@@ -52,10 +47,4 @@ def _judged(results: Sequence[tuple[str, CheckResult]], things: str) -> Finding:
     side, first = wrong[0]
     more = f" and {len(wrong) - 1} more" if len(wrong) > 1 else ""
     detail = [f"{side}: {fault}" for side, fault in wrong[:SHOWN]]
-    return failed(
-        f"{side}: {first}{more}",
-        effect=float(len(wrong)),
-        tol=0.0,
-        n=n,
-        detail=detail if more else (),
-    )
+    return not_equal(f"{side}: {first}{more}", len(wrong), n, detail if more else ())

@@ -90,11 +90,12 @@ def explain(
     data: Any,
     where: Callable[[Place], str] = lambda place: "",
 ) -> ConfigError:
-    """Convert the first error that pydantic found in `data`.
+    """Convert the first error that pydantic found in `data`. Unknown keys come first.
 
     where: returns who wrote the value at a place.
     """
-    faults, fault = error.errors(), _first(error)
+    faults = error.errors()
+    fault: Any = min(faults, key=lambda each: each["type"] != "extra_forbidden")
     place = _place(fault["loc"], data)
     key, context = ".".join(place), fault.get("ctx", {})
     match fault["type"]:
@@ -211,12 +212,6 @@ def _missing(
     return ConfigError(
         message, (f"give `--set '{inside}={whole}'`" if in_whole else f"write `{whole}`") + beside
     )
-
-
-def _first(error: ValidationError) -> Any:
-    """Return the error to report: unknown keys come first."""
-    faults = error.errors()
-    return next((fault for fault in faults if fault["type"] == "extra_forbidden"), faults[0])
 
 
 def _remedy(fault: Any, place: Place) -> str:

@@ -30,10 +30,9 @@ from flame.policies.payload import MergedUpload, travelling
 from flame.policies.server_opt import Sgd, StepView
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.cycle import AcceptedUpload, Cycle, as_drawn
-from flame.roles.decision_records import non_finite
 from flame.roles.roster import Assignment
 from flame.roles.updates.digests import memory_digest
-from flame.vectors import Layout, Vector, distance, norm, tensor, vector
+from flame.vectors import Layout, Vector, distance, finite, norm, tensor, vector
 
 TAKE_ALL = Sgd(lr=1.0)
 """With this server optimizer, the new weights are exactly those that `combine` has made."""
@@ -151,7 +150,7 @@ class GlobalModel:
         if policies.server_opt != TAKE_ALL:
             view = StepView(at, len(cycle.pool), float(theta.size))
             self.weights["theta"] = policies.step(theta, step, view)
-        self.fault = non_finite(vector(self.weights["theta"]), step, cohort, at)
+        self.fault = _non_finite(vector(self.weights["theta"]), step, cohort, at)
         self._measure_step(theta)
         cycle.commit()
         self.downloads.put(at, [], self.weights)
@@ -192,7 +191,7 @@ class GlobalModel:
         aggregate = _like_theta(aggregate, theta, method.type)
         view = StepView(at, len(pool), method.effective_probes(theta.size))
         moved = self.weights["theta"] = policies.step(theta, aggregate, view)
-        self.fault = non_finite(vector(moved), aggregate, cohort, at)
+        self.fault = _non_finite(vector(moved), aggregate, cohort, at)
         self._measure_step(theta)
         if self._has_spots:
             after = _value_at(vector(moved), at)
@@ -343,3 +342,14 @@ class Downloads:
     def _store(self, weights: Mapping[str, Tensor]) -> None:
         tensors = {name: travelling(values, self._wire) for name, values in weights.items()}
         self._full[self.version] = padded(self._condition, Payload("full", tensors))
+
+
+def _non_finite(
+    moved: Vector, aggregate: Vector, cohort: Sequence[AcceptedUpload], at: Progress
+) -> str | None:
+    """Say whether G or theta isn't finite, and after whose updates; None if both are."""
+    who = ", ".join(upload.row.node for upload in cohort)
+    for name, values in (("G", aggregate), ("theta", moved)):
+        if not finite(values):
+            return f"{name} is not finite after the cohort {who} ({at})"
+    return None

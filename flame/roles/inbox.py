@@ -23,6 +23,7 @@ limit is one nanosecond late, so that an update at the very end still counts.
 from heapq import heappop, heappush
 from typing import Any, Literal
 
+from flame.core.effects import CancelTimer, Effect
 from flame.core.events import TimerKey
 
 ANSWER, STOP, FAULT, JOIN, EVAL, TIMER, UPDATE, DEADLINE = range(-1, 7)
@@ -107,6 +108,13 @@ class Inbox:
         """Remove an entry without releasing it. Raises KeyError if the inbox doesn't have it."""
         del self._due[handle]
         self._arrived.pop(handle, None)
+
+    def cancel(self, handle: Handle) -> list[Effect]:
+        """Remove the entry of a timer, if there is one. Returns the effect that stops the timer."""
+        if (key := self.key(handle)) is None:
+            return []
+        self.void(handle)
+        return [CancelTimer(key)]
 
     def keep_only(self, rank: int) -> None:
         """Remove all entries except those of one kind."""

@@ -51,7 +51,6 @@ from flame.fleet.message_costs import FormCounter
 from flame.methods.method import Bag
 from flame.policies.rate import RateView
 from flame.policies.server_log import LoggingTo, add_log
-from flame.roles import decision_records
 from flame.roles.commits import Close
 from flame.roles.cycle import AcceptedUpload
 from flame.roles.evaluations import FIRST_EVALUATION
@@ -208,9 +207,7 @@ class ServerRole(ServerParts):
         if self.scheduling is not None or not frees_client_at_arrival(self.condition):
             self.spending.wait(row, key[0])
         self.accepts += 1
-        staleness = decision_records.age(
-            self.condition.staleness_unit, self.cycle.progress, row, key[0]
-        )
+        staleness = row.staleness(self.condition.staleness_unit, self.cycle.progress, key[0])
         rate = self.policies.rate
         running = self.cycle.running() if rate.wants_running else None
         utility = self.roster.members[row.node].utility

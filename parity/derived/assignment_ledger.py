@@ -99,24 +99,17 @@ def ledger_of(run: Run) -> AssignmentLedger:
 
 def _ends(run: Run, releases: pl.DataFrame) -> pl.DataFrame:
     """Return all recorded ends, also those of unknown assignments: id, ending, seq, cycle."""
-    rejects = releases.filter(~pl.col("accepted")).select(
-        "id", pl.lit("reject").alias("ending"), seq="_seq", cycle="cycle"
+    voided = run.frame("intrusion", "voided", "_seq", "cycle").rename({"voided": "id"})
+    by_ending = {
+        "reject": releases.filter(~pl.col("accepted")),
+        "close": run.members,
+        "drop": run.frame("straggler", "id", "_seq", "cycle", "dropped").filter("dropped"),
+        "void": voided.filter(pl.col("id").list.len() > 0).explode("id"),
+    }
+    return pl.concat(
+        frame.select("id", ending=pl.lit(ending), seq="_seq", cycle="cycle")
+        for ending, frame in by_ending.items()
     )
-    closes = run.members.select("id", pl.lit("close").alias("ending"), seq="_seq", cycle="cycle")
-    voided = (
-        run.frame("intrusion", "voided", "_seq", "cycle")
-        .filter(pl.col("voided").list.len() > 0)
-        .explode("voided")
-    )
-    voids = voided.select(
-        pl.lit("void").alias("ending"), id="voided", seq="_seq", cycle="cycle"
-    ).select(closes.columns)
-    drops = (
-        run.frame("straggler", "id", "_seq", "cycle", "dropped")
-        .filter("dropped")
-        .select("id", pl.lit("drop").alias("ending"), seq="_seq", cycle="cycle")
-    )
-    return pl.concat([rejects, closes, drops, voids])
 
 
 def _departures(run: Run, rows: pl.DataFrame, ends: pl.DataFrame) -> pl.DataFrame:

@@ -53,12 +53,17 @@ def has_rule(run: Run) -> bool:
 
 def by_rule(run: Run) -> pl.DataFrame:
     """Return each change that the rule made, in order: seq, node, online. Cached."""
-    found = run.frame("presence", "_seq", "went", "came")
+    return switches(run, "presence", "online", off="went", on="came")
+
+
+def switches(run: Run, kind: str, flag: str, *, off: str, on: str) -> pl.DataFrame:
+    """Return a row for each client in the lists `off` and `on` of some records: seq, node, flag."""
+    found = run.frame(kind, "_seq", off, on)
     changes = (
-        found.select(seq="_seq", node=column, online=pl.lit(column == "came"))
+        found.select(seq="_seq", node=column, **{flag: pl.lit(column == on)})
         .filter(pl.col("node").list.len() > 0)
         .explode("node")
-        for column in ("went", "came")
+        for column in (off, on)
     )
     return pl.concat(changes).sort("seq", maintain_order=True)
 

@@ -20,9 +20,7 @@ def sizes_of(run: Run) -> pl.DataFrame:
     Columns: cycle, goal (K), concurrency (C), kind.
     """
     said = [
-        run.frame(kind, "cycle", "goal", "concurrency").select(
-            "cycle", "goal", "concurrency", kind=pl.lit(kind)
-        )
+        run.frame(kind, "cycle", "goal", "concurrency").with_columns(kind=pl.lit(kind))
         for kind in KINDS
     ]
     return (

@@ -27,19 +27,11 @@ def clock(run: Run) -> pl.Expr:
 
 
 def _advances(run: Run) -> pl.DataFrame:
-    at = clock(run)
-    rounds = run.rounds.select("cycle", "cohort", advance_s=at - at.shift(1, fill_value=0.0))
-    return (
-        rounds.select("cycle", "advance_s")
-        .join(_slowest(run), on="cycle", how="left", maintain_order="left")
-        .drop_nulls()
-    )
-
-
-def _slowest(run: Run) -> pl.DataFrame:
-    delays = run.frame("dispatch", "id", "delay_ns").unique("id")
-    joined = run.members.select("cycle", "id").join(delays, on="id", how="inner")
-    return joined.group_by("cycle").agg(slowest_s=pl.col("delay_ns").max() / 1e9)
+    at, delays = clock(run), run.frame("dispatch", "id", "delay_ns").unique("id")
+    jobs = run.members.select("cycle", "id").join(delays, on="id")
+    slowest = jobs.group_by("cycle").agg(slowest_s=pl.col("delay_ns").max() / 1e9)
+    rounds = run.rounds.select("cycle", advance_s=at - at.shift(1, fill_value=0.0))
+    return rounds.join(slowest, on="cycle", maintain_order="left").drop_nulls()
 
 
 # ---- How long each phase of a job took, as measured by the clients.

@@ -152,12 +152,7 @@ def _comings(run: Run) -> pl.DataFrame:
 
     These are joins and departures, and clients that were chosen but got no assignment.
     """
-    planned = (
-        run.frame("peer")
-        .filter("planned")
-        .select("node", seq="_seq", free="up")
-        .select("seq", "node", "free")
-    )
+    planned = run.frame("peer").filter("planned").select(seq="_seq", node="node", free="up")
     unplanned = run.frame("intrusion", "_seq", "change").drop_nulls().unnest("change")
     chosen = run.frame("selection", "_seq", "chosen").sort("_seq").with_columns(number="_seq")
     assigns = run.frame("dispatch", "_seq", "trainer").sort("_seq")
@@ -174,6 +169,6 @@ def _comings(run: Run) -> pl.DataFrame:
         [
             planned,
             unplanned.select(seq="_seq", node="node", free="up"),
-            silent.select("node", seq="number", free=pl.lit(False)).select("seq", "node", "free"),
+            silent.select(seq="number", node="node", free=pl.lit(False)),
         ]
     )

@@ -11,10 +11,7 @@ from parity.run_pair import Run
 
 def conditions_of(run: Run) -> dict[int, Condition]:
     """Return the conditions by the cycle from which they apply, without importing a plug-in."""
-    first = run.condition
-    if not first.changes:
-        return {0: first}
-    return stored_by_cycle(first)
+    return stored_by_cycle(run.condition)
 
 
 def condition_in(run: Run, cycle: int) -> Condition:

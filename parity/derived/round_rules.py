@@ -13,7 +13,7 @@ from flame.config import rounds
 from flame.config.sections import Availability, Population
 from flame.core.time import in_seconds, seconds
 from parity.derived.assignment_ledger import ledger_of
-from parity.derived.availability import by_rule, has_rule, known_traces
+from parity.derived.availability import by_rule, has_rule, known_traces, switches
 from parity.run_pair import Run
 
 
@@ -152,14 +152,7 @@ def is_scheduled(run: Run) -> bool:
 
 def holds(run: Run) -> pl.DataFrame:
     """Return each change of who is held back, in order: seq, node, allowed."""
-    decided = run.frame("scheduled", "_seq", "held", "released")
-    changes = (
-        decided.select(seq="_seq", node=column, allowed=pl.lit(column == "released"))
-        .filter(pl.col("node").list.len() > 0)
-        .explode("node")
-        for column in ("held", "released")
-    )
-    return pl.concat(changes).sort("seq", maintain_order=True)
+    return switches(run, "scheduled", "allowed", off="held", on="released")
 
 
 def wrong_decisions(run: Run) -> Iterator[str]:

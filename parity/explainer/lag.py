@@ -83,13 +83,15 @@ class Durations:
     overhold: Seconds
     transport: Seconds
 
-    def scaled(self, server: float, compute: float, waking: float) -> "Durations":
+    def scaled(
+        self, server: float, compute: float, overhold: float, transport: float
+    ) -> "Durations":
         return Durations(
             self.server * server,
             self.setback * server,
             self.compute * compute,
-            self.overhold * waking,
-            self.transport * waking,
+            self.overhold * overhold,
+            self.transport * transport,
         )
 
     def recurring(self, workers: int, in_flight: int) -> "Durations":
@@ -104,13 +106,7 @@ class Durations:
 
     def only(self, costs: Collection[Cost]) -> "Durations":
         server, clients, transport = (cost in costs for cost in COSTS)
-        return Durations(
-            self.server * server,
-            self.setback * server,
-            self.compute * clients,
-            self.overhold * clients,
-            self.transport * transport,
-        )
+        return self.scaled(server, clients, clients, transport)
 
 
 def _capped(values: Seconds, most: int) -> Seconds:
@@ -261,13 +257,13 @@ def _without_waiting(run: Run, took: Durations) -> Durations | None:
     server, workers = used.filter(is_server), used.filter(~is_server)
     if not server.height or not workers.height or used["ready_s"].null_count():
         return None
+    ready_s = float(used["ready_s"].sum())
+    waking = _share_left(float(used["running_s"].sum()) + ready_s, ready_s)
     return took.scaled(
         _share_left(float(took.server.sum()), float(server["ready_s"].sum())),
         _share_left(float(took.compute.sum()), float(workers["ready_s"].sum())),
-        _share_left(
-            float(used["running_s"].sum()) + float(used["ready_s"].sum()),
-            float(used["ready_s"].sum()),
-        ),
+        overhold=waking,
+        transport=waking,
     )
 
 

@@ -112,7 +112,7 @@ def slacks(run: Run) -> pl.DataFrame:
         .unique("id", maintain_order=True)
     )
     stepped = dispatched.join_asof(began, on="_seq").select(
-        "id", origin="stamp_ns" if _relative(run) else "_t_ns"
+        "id", origin="stamp_ns" if run.condition.pacing == "relative" else "_t_ns"
     )
     took = pl.sum_horizontal(pl.col(IN_COMPUTE).fill_null(0.0))
     busy = (
@@ -133,7 +133,7 @@ def slacks(run: Run) -> pl.DataFrame:
         sent.join(received, on=LIFE)
         .join(busy, on=LIFE)
         .join(stepped, on="id")
-        .join(_resent(run), on="id", how="anti")
+        .join(run.frame("comm", "id", "payload").filter(payload="resend"), on="id", how="anti")
     )
     may_leave = pl.max_horizontal(
         pl.col("recv") + pl.col("due_ns") - pl.col("origin"),
@@ -148,19 +148,6 @@ def slacks(run: Run) -> pl.DataFrame:
 
 IN_COMPUTE = ("queue", "to_device", "compute", "to_host")
 """Phases of a job between its receipt and its result."""
-
-
-def _relative(run: Run) -> bool:
-    return run.condition.pacing == "relative"
-
-
-def _resent(run: Run) -> pl.DataFrame:
-    return (
-        run.frame("comm", "id", "payload")
-        .filter(pl.col("payload") == "resend")
-        .select("id")
-        .unique()
-    )
 
 
 def check_answers(run: Run) -> CheckResult:

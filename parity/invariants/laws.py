@@ -10,8 +10,6 @@ from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median
 
-import polars as pl
-
 from flame.config.wording.terms import is_in_rounds
 from flame.errors import TelemetryError
 from flame.store.files.final_scores import NAME as FINAL
@@ -133,13 +131,9 @@ def used_names(run: RunDir) -> dict[str, list[str]]:
     if all(map(is_in_rounds, run.acting.phases.values())):
         del columns["commit"], columns["threshold"]
     return {
-        name: [str(value) for value in _distinct(telemetry.frame(kind)[column])]
+        name: [str(value) for value in telemetry.frame(kind)[column].drop_nulls().unique().sort()]
         for name, (kind, column) in columns.items()
     }
-
-
-def _distinct(column: pl.Series) -> list[object]:
-    return column.drop_nulls().unique().sort().to_list()
 
 
 def _ending(run: Run) -> CheckResult:

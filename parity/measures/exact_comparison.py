@@ -23,6 +23,18 @@ HERE = ":here"
 NOTHING = "nothing"
 
 
+def all_equal(reason: str, n: int) -> Finding:
+    """Return a finding: none of `n` things differs."""
+    return passed(reason, effect=0.0, tol=0.0, n=n)
+
+
+def not_equal(
+    reason: str, effect: float, n: int | None = None, detail: Sequence[str] = ()
+) -> Finding:
+    """Return the failure of a check that tolerates no difference."""
+    return failed(reason, effect=float(effect), tol=0.0, n=n, detail=detail)
+
+
 def equal_rows(what: str, place: str, real: pl.DataFrame, sim: pl.DataFrame) -> Finding:
     """Check that both tables have the same keys with the same values.
 
@@ -38,7 +50,7 @@ def equal_rows(what: str, place: str, real: pl.DataFrame, sim: pl.DataFrame) -> 
     exhibit = SequenceExhibit(what, parted.to_list())
     wrong, n = int(parted.sum()), both.height
     if not wrong:
-        return replace(passed(f"{n} {what} equal", effect=0.0, tol=0.0, n=n), exhibit=exhibit)
+        return replace(all_equal(f"{n} {what} equal", n), exhibit=exhibit)
     apart = both.filter(parted)
     first = {
         place.format(**row): (_value(row, values, ""), _value(row, values, SIM))
@@ -48,7 +60,7 @@ def equal_rows(what: str, place: str, real: pl.DataFrame, sim: pl.DataFrame) -> 
     detail += [f"and {wrong - len(first)} more"] if wrong > len(first) else []
     detail += _largest(apart, values)
     reason = f"{mismatch(wrong, n, what)}, first at {next(iter(first))}"
-    return replace(failed(reason, effect=wrong / n, tol=0.0, n=n, detail=detail), exhibit=exhibit)
+    return replace(not_equal(reason, wrong / n, n, detail), exhibit=exhibit)
 
 
 def equal(what: str, real: Mapping[str, object], sim: Mapping[str, object]) -> Finding:

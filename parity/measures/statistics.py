@@ -29,7 +29,7 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from parity.plot_data import SampleExhibit
-from parity.rung import Measure
+from parity.rung import Finding, Measure, failed, passed, skipped
 
 ALPHA = 0.01
 """The level of the test for chance, over all measures together."""
@@ -177,6 +177,20 @@ def quantile_share(values: ArrayLike, limit: float, share: float) -> tuple[int, 
     from scipy.special import bdtrc  # half a second of imports, which most reports don't need
 
     return over, float(bdtrc(over - 1, array.size, share))
+
+
+def judge_tail(
+    text: str, effect: float, tol: float, n: int, *, over: str, chance: float
+) -> Finding:
+    """Judge a high percentile. One beyond its tolerance fails only if chance doesn't explain it.
+
+    over, chance: the values beyond the limit in words, and their probability (`quantile_share`).
+    """
+    if effect <= tol:
+        return passed(text, effect=effect, tol=tol, n=n)
+    if chance > ALPHA:
+        return skipped(f"{over} can be chance (p {chance:.2f}); {text}", n=n)
+    return failed(f"{over}; {text}", effect=effect, tol=tol, n=n)
 
 
 def holm(chances: Sequence[float], alpha: float = ALPHA) -> list[bool]:

@@ -13,10 +13,11 @@ from flame.config.wording.descriptions import describe
 from flame.store.rundir import RunDir
 from parity.engine import Report
 from parity.invariants.laws import Ruling
+from parity.measures.exact_comparison import SHOWN
 from parity.reports import full_report, short_report
 from parity.reports.layout import STYLES, hanging, indent
 from parity.reports.summary import outcome_of
-from parity.single_run_checks import SHOWN, CheckResult
+from parity.single_run_checks import CheckResult
 
 
 def show(

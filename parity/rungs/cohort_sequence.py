@@ -8,10 +8,16 @@ import polars as pl
 
 from flame.system.quoting import shell_word
 from flame.tensors.result_digests import mark_of
-from parity.measures.exact_comparison import describe_difference, mismatch, same
+from parity.measures.exact_comparison import (
+    all_equal,
+    describe_difference,
+    mismatch,
+    not_equal,
+    same,
+)
 from parity.plot_data import SequenceExhibit
 from parity.run_pair import BY_RULES, Pair, Run, Window
-from parity.rung import DIAG, EXACT, Finding, failed, passed, rung
+from parity.rung import DIAG, EXACT, Finding, rung
 
 Plain = dict[str, Any]
 
@@ -151,9 +157,7 @@ def _differing_cycles(pair: Pair, window: Window, parted: dict[int, list[str]]) 
         f" {_place(pair, first, one or two or {})}"
     )
     detail = [*_describe(one, two, parted[first]), _tally(parted, window.cycles), _hint(pair)]
-    return failed(
-        reason, effect=len(parted) / window.cycles, tol=0.0, n=window.cycles, detail=detail
-    )
+    return not_equal(reason, len(parted) / window.cycles, window.cycles, detail)
 
 
 def _equal_cycles(pair: Pair, window: Window, parted: dict[int, list[str]]) -> dict[str, int]:
@@ -186,28 +190,21 @@ def _complete(pair: Pair, window: Window) -> Finding:
             f"real closed {closes['real']} {pair.word}s, sim {closes['sim']}; the first"
             f" {window.cycles} are equal"
         )
-        return failed(
+        return not_equal(
             reason,
-            effect=1.0,
-            tol=0.0,
-            n=max(closes.values()),
-            detail=[*(f"{run.side}: {_end(run)}" for run in pair.runs), _hint(pair)],
+            1.0,
+            max(closes.values()),
+            [*(f"{run.side}: {_end(run)}" for run in pair.runs), _hint(pair)],
         )
     if pair.exact and by_rules and not window.limited and pair.real.ending != pair.sim.ending:
         detail = [f"{run.side}: {_end(run)}" for run in pair.runs]
-        return failed(
+        return not_equal(
             f"the {pair.word}s are equal, and the runs ended for different reasons",
-            effect=1.0,
-            tol=0.0,
-            n=window.cycles,
-            detail=detail,
+            1.0,
+            window.cycles,
+            detail,
         )
-    return passed(
-        f"{window.cycles} {pair.word}s and their models are equal",
-        effect=0.0,
-        tol=0.0,
-        n=window.cycles,
-    )
+    return all_equal(f"{window.cycles} {pair.word}s and their models are equal", window.cycles)
 
 
 def parted_aspects(real: Plain | None, sim: Plain | None, aspects: list[str]) -> list[str]:

@@ -7,7 +7,7 @@ import polars as pl
 from numpy.typing import NDArray
 
 from parity.derived.durations import MEASURED, phases_of, with_phases
-from parity.measures.statistics import ALPHA, quantile_share
+from parity.measures.statistics import ALPHA, judge_tail, quantile_share
 from parity.plot_data import SampleExhibit
 from parity.run_pair import Pair, Run, Window
 from parity.rung import (
@@ -46,15 +46,8 @@ def job_duration(pair: Pair, window: Window) -> Finding:
     )
     limit, text = 1.15 * usual, f"99 % take up to {usual:.3f} s in real and {most:.3f} s in sim"
     over, chance = quantile_share(sim, limit, SHARE)
-    effect, n = most / usual, int(sim.size)
-    if effect <= 1.15:
-        return passed(text, effect=effect, tol=1.15, n=n)
-    if chance > ALPHA:
-        return skipped(
-            f"{over} of {n} jobs over {limit:.3f} s can be chance (p {chance:.2f}); {text}",
-            n=n,
-        )
-    return failed(f"{over} of {n} jobs over {limit:.3f} s; {text}", effect=effect, tol=1.15, n=n)
+    too_long = f"{over} of {sim.size} jobs over {limit:.3f} s"
+    return judge_tail(text, most / usual, 1.15, int(sim.size), over=too_long, chance=chance)
 
 
 def _compute_times(run: Run) -> NDArray[np.float64]:

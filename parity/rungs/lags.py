@@ -9,7 +9,7 @@ import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
-from parity.measures.statistics import ALPHA, ks, mean, quantile_share
+from parity.measures.statistics import judge_tail, ks, mean, quantile_share
 from parity.run_pair import Pair, Run, Window
 from parity.rung import (
     DIST,
@@ -219,19 +219,8 @@ def lateness(pair: Pair, window: Window) -> Finding:
             n=n,
         )
     over, chance = quantile_share(late, LATENESS_TOL_S, SHARE)
-    if p99 <= LATENESS_TOL_S:
-        return passed(text, effect=p99, tol=LATENESS_TOL_S, n=n)
-    if chance > ALPHA:
-        return skipped(
-            f"{over} of {n} updates over {LATENESS_TOL_S} s can be chance (p {chance:.2f}); {text}",
-            n=n,
-        )
-    return failed(
-        f"{over} of {n} updates over {LATENESS_TOL_S} s; {text}",
-        effect=p99,
-        tol=LATENESS_TOL_S,
-        n=n,
-    )
+    too_late = f"{over} of {n} updates over {LATENESS_TOL_S} s"
+    return judge_tail(text, p99, LATENESS_TOL_S, n, over=too_late, chance=chance)
 
 
 def _late(run: Run, grace: float) -> tuple[NDArray[np.float64], int]:

@@ -4,9 +4,9 @@ from typing import Any
 
 import polars as pl
 
-from parity.measures.exact_comparison import mismatch
+from parity.measures.exact_comparison import all_equal, mismatch, not_equal
 from parity.run_pair import Pair, Run, Window
-from parity.rung import DIAG, EXACT, Finding, failed, passed, rung, skipped
+from parity.rung import DIAG, EXACT, Finding, rung, skipped
 
 RESEND = "resend"
 
@@ -39,16 +39,14 @@ def message_bytes(pair: Pair, window: Window) -> Finding:
     n = sum(count for count, _ in totals["real"].values())
     if not wrong:
         text = ", ".join(f"{kind} {totals['real'][kind][1]} B" for kind in kinds)
-        return passed(f"{text}{again}", effect=0.0, tol=0.0, n=n)
+        return all_equal(f"{text}{again}", n)
     detail = [
         f"{kind}: real {_describe(totals['real'].get(kind))}   sim"
         f" {_describe(totals['sim'].get(kind))}"
         for kind in wrong
     ]
     reason = f"{mismatch(len(wrong), len(kinds), 'payload kinds')}, first {wrong[0]}{again}"
-    return failed(
-        reason, effect=float(len(wrong)), tol=0.0, n=n, detail=[*detail, *_first(pair, window)]
-    )
+    return not_equal(reason, len(wrong), n, [*detail, *_first(pair, window)])
 
 
 def _counted_messages(run: Run, window: Window) -> pl.DataFrame:

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from parity.derived.durations import clock
 from parity.derived.endings import ending_of, why_incomplete
-from parity.measures.exact_comparison import equal
+from parity.measures.exact_comparison import all_equal, equal, not_equal
 from parity.measures.statistics import gap, mean
 from parity.run_pair import AT_A_BOUND, Pair, Run, Window
 from parity.rung import (
@@ -26,10 +26,8 @@ from parity.rung import (
     PHYSICAL,
     Finding,
     Measure,
-    failed,
     measured,
     not_applicable,
-    passed,
     rung,
     skipped,
 )
@@ -300,10 +298,10 @@ def same_ending(pair: Pair, window: Window) -> Finding:
     endings = {run.side: end for run in pair.runs if (end := run.verdict) is not None}
     why = why_incomplete(pair, window)
     if why is None and endings["real"].verdict == endings["sim"].verdict:
-        return passed(f"both ended as {endings['real'].verdict}", effect=0.0, tol=0.0, n=2)
+        return all_equal(f"both ended as {endings['real'].verdict}", 2)
     detail = [f"{side}: {end.reason}".splitlines()[0] for side, end in endings.items()]
     why = why or ", but ".join(map(ending_of, pair.runs))
-    return failed(why, effect=1.0, tol=0.0, n=2, detail=detail)
+    return not_equal(why, 1.0, 2, detail)
 
 
 @rung(

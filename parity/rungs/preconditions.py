@@ -11,9 +11,9 @@ from flame.store.identity import in_one_form
 from flame.telemetry.columns import level
 from flame.telemetry.records import LEVELS
 from parity.derived.policy_changes import conditions_of, in_cycles_where
-from parity.measures.exact_comparison import show
+from parity.measures.exact_comparison import all_equal, not_equal, show
 from parity.run_pair import Pair, Run, Window
-from parity.rung import EXACT, INV, Finding, failed, passed, rung
+from parity.rung import EXACT, INV, Finding, rung
 from parity.single_run_checks import CheckResult, check_each_run
 
 
@@ -193,11 +193,5 @@ def initial_state(pair: Pair, window: Window) -> Finding:
         if len(digests) > 1:
             detail = [f"{what} {show(digest)} in {where}" for digest, where in digests.items()]
             text = f"{len(digests)} different {what} digests in {n} processes"
-            return failed(
-                text,
-                effect=float(len(digests) - 1),
-                tol=0.0,
-                n=n,
-                detail=detail,
-            )
-    return passed(f"{n} processes start alike", effect=0.0, tol=0.0, n=n)
+            return not_equal(text, len(digests) - 1, n, detail)
+    return all_equal(f"{n} processes start alike", n)

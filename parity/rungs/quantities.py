@@ -6,9 +6,9 @@ from flame.policies.commit import Variance
 from flame.policies.select.oort import Scored
 from parity.derived.cycle_sizes import over_concurrency
 from parity.derived.eligible_clients import durations, selections
-from parity.measures.exact_comparison import in_order
+from parity.measures.exact_comparison import in_order, not_equal
 from parity.run_pair import Pair, Run, Window
-from parity.rung import Finding, failed, not_applicable
+from parity.rung import Finding, not_applicable
 
 KEEP = "keep"
 UNFORCED = ("natural", "pool_size", "n_eff", "goal")
@@ -144,12 +144,7 @@ def concurrency_exceeded(pair: Pair) -> Finding | None:
     """Return a failure if a dispatch exceeds the concurrency C."""
     over = [f"{run.side} {fault}" for run in pair.runs for fault in over_concurrency(run)]
     return (
-        failed(
-            f"{len(over)} dispatches over C: {over[0]}",
-            effect=float(len(over)),
-            tol=0.0,
-            detail=over[:5],
-        )
+        not_equal(f"{len(over)} dispatches over C: {over[0]}", len(over), detail=over[:5])
         if over
         else None
     )
@@ -161,9 +156,8 @@ def negative_staleness(pair: Pair) -> Finding | None:
         before = run.accepts("id", "staleness").filter(pl.col("staleness") < 0)
         if before.height:
             key, age = before.select("id", "staleness").row(0)
-            return failed(
+            return not_equal(
                 f"{run.side}: {before.height} negative values, first {age} of id {key}",
-                effect=float(before.height),
-                tol=0.0,
+                before.height,
             )
     return None

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 import polars as pl
 
-from parity.measures.exact_comparison import equal_rows
+from parity.measures.exact_comparison import all_equal, equal_rows, not_equal
 from parity.run_pair import Pair, Run, Window
 from parity.rung import (
     DIAG,
@@ -23,10 +23,8 @@ from parity.rung import (
     Span,
     Tier,
     Unless,
-    failed,
     headline,
     measured,
-    passed,
     rung,
     skipped,
 )
@@ -140,12 +138,12 @@ class Comparison:
                 measures.append(statistic.of(one, two))
             elif one[0] != two[0]:
                 text = f"`{statistic.column}` is {one[0]} in real and {two[0]} in sim"
-                return failed(text, effect=1.0, tol=0.0, n=min(one.len(), two.len()))
+                return not_equal(text, 1.0, min(one.len(), two.len()))
             else:
                 constants.append(f"`{statistic.column}` is {one[0]} in both runs")
         reason = "; ".join(dict.fromkeys(constants))
         if not measures:
-            return passed(reason, effect=0.0, tol=0.0, n=min(real.height, sim.height))
+            return all_equal(reason, min(real.height, sim.height))
         return (
             measured(*measures, reason=reason) if self.tier != DIAG else _show(headline(measures))
         )

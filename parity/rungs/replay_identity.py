@@ -5,8 +5,9 @@ from dataclasses import replace
 from flame.store.replay_outcomes import NodeReplay
 from flame.system.quoting import shell_word
 from parity.derived.journal_replay import replay_nodes
+from parity.measures.exact_comparison import all_equal, not_equal
 from parity.run_pair import Pair, Run, Window
-from parity.rung import INV, Finding, failed, passed, rung, skipped
+from parity.rung import INV, Finding, rung, skipped
 
 
 @rung("P0", "replay_identity", stage=0, tier=INV)
@@ -31,12 +32,8 @@ def replay_identity(pair: Pair, window: Window) -> Finding:
     n = sum(node.steps for _, node in nodes)
     if different:
         detail = [line for run, node in different for line in _describe(run, node)]
-        return failed(
-            f"{len(different)} of {len(nodes)} nodes replay differently",
-            effect=float(len(different)),
-            tol=0.0,
-            n=n,
-            detail=detail,
+        return not_equal(
+            f"{len(different)} of {len(nodes)} nodes replay differently", len(different), n, detail
         )
     left_out = {run.side: node.skipped for run, node in nodes if node.skipped is not None}
     if left_out:
@@ -44,7 +41,7 @@ def replay_identity(pair: Pair, window: Window) -> Finding:
         return skipped(f"{' and '.join(left_out)} not replayed: {reasons}", n=n)
     if n == 0:
         return skipped("not replayed: the journals are empty", n=n)
-    found = passed(f"{n} steps of {len(nodes)} nodes", effect=0.0, tol=0.0, n=n)
+    found = all_equal(f"{n} steps of {len(nodes)} nodes", n)
     return replace(found, facts={"steps": n, "nodes": len(nodes)})
 
 

@@ -9,10 +9,10 @@ from statistics import fmean
 import polars as pl
 
 from parity.derived.eligible_clients import selections
-from parity.measures.exact_comparison import equal_rows, in_order
+from parity.measures.exact_comparison import all_equal, equal_rows, in_order, not_equal
 from parity.measures.statistics import distance
 from parity.run_pair import Pair, Window
-from parity.rung import DIAG, DIST, Finding, failed, passed, rung, skipped
+from parity.rung import DIAG, DIST, Finding, rung, skipped
 from parity.rungs.quantities import scores, without_scores
 
 BY_POOL = ("all",)
@@ -91,12 +91,12 @@ def selection_determinism(pair: Pair, window: Window) -> Finding:
         )
     count = wrong.height if pair.exact else desynced
     if not count:
-        return passed(text, effect=0.0, tol=0.0, n=n)
+        return all_equal(text, n)
     shown = [
         f"real {one}   sim {two}"
         for one, two in wrong.head(3).select("chosen", "chosen_sim").iter_rows()
     ]
-    return failed(text, effect=count / n, tol=0.0, n=n, detail=shown)
+    return not_equal(text, count / n, n, shown)
 
 
 def _differing(real: pl.DataFrame, sim: pl.DataFrame) -> pl.DataFrame:

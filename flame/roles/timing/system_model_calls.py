@@ -163,16 +163,14 @@ def _as_float(value: Any) -> float:
         return nan
 
 
-def _amount(job: PlannedJob, name: str, value: Any) -> float:
-    if not 0 <= (number := _as_float(value)) <= MOST:
-        raise _invalid(job, name, value, f"give a number from 0 to {MOST:g}")
+def _amount(job: PlannedJob, name: str, value: Any, most: float = MOST) -> float:
+    if not 0 <= (number := _as_float(value)) <= most:
+        raise _invalid(job, name, value, f"give a number from 0 to {most:g}")
     return number
 
 
 def _size(job: PlannedJob, name: str, value: Any) -> int:
-    if not 0 <= (size := _as_float(value)) <= MOST_BYTES:
-        raise _invalid(job, name, value, f"give a number from 0 to {MOST_BYTES:g}")
-    return ceil(round(size, 6))  # 1.1 x 50 is 55.00000000000001
+    return ceil(round(_amount(job, name, value, MOST_BYTES), 6))  # 1.1 x 50 is 55.00000000000001
 
 
 def _rate(job: PlannedJob, name: str, value: Any, size: int) -> float | None:
