@@ -138,6 +138,20 @@ def test_personal_models_are_shown_and_ranked_by_their_own_scores(tmp_path):
     assert "set `eval.held_out" in str(flame.open_runs(simulate(tmp_path, "ditto")).table())
 
 
+def test_beside_a_personal_method_fedavg_is_ranked_by_the_score_that_is_shown(tmp_path):
+    shares = {"eval": {"held_out": 0.1}}
+    runs = [simulate(tmp_path, lr=lr, **shares) for lr in (0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30)]
+    scores = [(run.curve()["score"][-1], run.held_out(), run) for run in runs]
+    one, other = next((a[2], b[2]) for a in scores for b in scores if a[0] > b[0] and a[1] < b[1])
+    personal = simulate(tmp_path, "ditto", **shares)
+    with pytest.warns(ComparisonWarning, match="chosen on the test set"):
+        assert flame.open_runs([one, other]).best().paths == [one.path]
+        assert {*flame.open_runs([one, other, personal]).best().paths} == {
+            other.path,
+            personal.path,
+        }
+
+
 def test_the_interval_covers_the_true_difference_in_95_of_100_studies():
     draw, covered = np.random.default_rng(0), 0
     for _ in range(1000):

@@ -76,10 +76,12 @@ def with_equal_inputs(arms: list[Seeds]) -> list[list[Seeds]]:
     return groups
 
 
-def tuning_metric(runs: Sequence[OpenedRun], by: str = "score") -> str:
+def tuning_metric(runs: Sequence[OpenedRun], by: str = "score", shown: str = "score") -> str:
     """Return the column that ranks these runs by a metric: that of the validation data, if it is
     of the reported model. The server's weights say nothing about personal models, nor about an
     algorithm's own score.
+
+    shown: the score by which their table compares all algorithms. It ranks runs without such data.
     """
     known = {name for run in runs for name in (*run.curve.columns, *run.final_row)}
     if by != "score" and all(by != run.score_name for run in runs):
@@ -91,9 +93,9 @@ def tuning_metric(runs: Sequence[OpenedRun], by: str = "score") -> str:
     own = [run for run in runs if run.score_name != run.task_score or SERVER_SCORE in run.curve]
     scored = (run.curve.columns if run.curve.height else run.final_row for run in own)
     if any(columns and SERVER_VALIDATION not in columns for columns in scored):
-        return "score"
+        return shown
     is_validated = "validation_score" in known and not repeats_test_values(runs, "validation_score")
-    return "validation_score" if is_validated else "score"
+    return "validation_score" if is_validated else shown
 
 
 def repeats_test_values(runs: Sequence[OpenedRun], column: str) -> bool:
