@@ -143,7 +143,10 @@ class GlobalModel:
         cohort: Sequence[AcceptedUpload],
         policies: ActivePolicies,
     ) -> float:
-        """Make the result of `combine` the next model. Returns the norm of the change."""
+        """Make the next model from the result of `combine`, through the server's optimizer.
+
+        Returns the norm of the change that `combine` has made.
+        """
         at, theta = cycle.progress, vector(self.weights["theta"])
         step = theta - vector(combined.weights["theta"])
         self.weights, self.state = dict(combined.weights), combined.state

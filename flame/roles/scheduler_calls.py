@@ -77,7 +77,7 @@ class Scheduling:
         state.cycle.close_on_request()
 
     def look(self, stamp: int) -> None:
-        """Note when the next jobs will be sent. `server.online` lists the clients online then."""
+        """Keep the time of the next jobs, and advance the roster to it for `server.online`."""
         self._sends_at = stamp
         if self._reads_online:
             self._roster.advance(stamp)
