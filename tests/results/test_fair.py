@@ -146,6 +146,7 @@ def test_beside_a_personal_method_fedavg_is_ranked_by_the_score_that_is_shown(tm
     personal = simulate(tmp_path, "ditto", **shares)
     with pytest.warns(ComparisonWarning, match="chosen on the test set"):
         assert flame.open_runs([one, other]).best().paths == [one.path]
+    with pytest.warns(ComparisonWarning, match="chosen on the test set"):
         assert {*flame.open_runs([one, other, personal]).best().paths} == {
             other.path,
             personal.path,

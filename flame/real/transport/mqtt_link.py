@@ -110,7 +110,7 @@ class MqttLink:
     """A link on paho-mqtt: MQTT 3.1.1, persistent session, QoS 1."""
 
     def __init__(self, wiring: Wiring) -> None:
-        self._wiring, self._topics = wiring, (*wiring.filters, wiring.echo)
+        self._wiring, self._filters = wiring, (*wiring.filters, wiring.echo)
         self._who, self._at = f"`{wiring.client_id}`", f"{wiring.host}:{wiring.port}"
         self._gate = threading.Condition()
         self._ready = self._was_ready = self._closing = False
@@ -290,7 +290,7 @@ class MqttLink:
         if code.is_failure:
             self._refuse(f"the connection was refused: {code}")
         else:
-            topics = [(topic, 1) for topic in self._topics]
+            topics = [(topic, 1) for topic in self._filters]
             self.gauge.sent(client.subscribe(topics)[1] or 0, 0, monotonic_ns())
 
     def _on_publish(self, client: Client, data: Any, mid: int, *reasons: Any) -> None:
@@ -298,7 +298,7 @@ class MqttLink:
 
     def _on_subscribe(self, client: Client, data: Any, mid: int, codes: Any, *_: Any) -> None:
         self.gauge.acknowledged(mid, monotonic_ns())
-        answers = zip(self._topics, codes, strict=False)
+        answers = zip(self._filters, codes, strict=False)
         refused = [topic for topic, code in answers if code.is_failure]
         if refused:
             self._refuse(f"it refused the subscription to {', '.join(refused)}")

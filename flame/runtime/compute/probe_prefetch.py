@@ -42,7 +42,8 @@ class ProbesAhead:
         before, self._begun = self._begun, {}
         with suppress(RuntimeError):  # the main thread has ended, and the threads with it
             for work in works:
-                self._begun[id(work)] = before.pop(id(work), None) or (work, self._begin(work))
+                begun = before.pop(id(work), None)
+                self._begun[id(work)] = begun or (work, self._begin(work))
         for _, unneeded in before.values():
             unneeded.cancel()
 
