@@ -159,9 +159,8 @@ class Code:
         start = [settings, values.held, *(each.text for each in self.plug_ins.values())]
         statements, imports = reached_code(self.modules, start)
         imports.update(*(each.imports for each in self.plug_ins.values()))
-        return with_outside(
-            replace(values, counted=counted, unused=(*unused,)), statements, imports
-        )
+        values = replace(values, counted=counted, unused=(*unused,))
+        return with_outside(values, self.modules, statements, imports)
 
 
 def place_of(where: str) -> str:

@@ -7,12 +7,15 @@ after all (`inputs.recorder`).
 
 import ast
 import re
+import sys
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from functools import lru_cache
+from pathlib import Path
 from types import FunctionType
 from typing import Any, NamedTuple
 
+from flame.system.paths import is_library
 from flame.user_code.module_search import Module, Modules, bare_tree, plain_tree, short_digest
 from flame.user_code.secrets import IGNORES
 from flame.user_code.secrets_in_source import script_and_imports
@@ -21,7 +24,7 @@ from flame.user_code.value_digests import is_of_script
 
 _COMPUTES_NAMES = re.compile(
     r"(?<!\.)(?<!def )\b(eval|exec|globals|locals)\("
-    r"|\b(getattr|vars|dir)\((?!(self|args|torch|nn|optim|F|np)\b)|(?<!self)(?<!args)\.__dict__"
+    r"|\b(getattr|vars|dir)\((?!(self|args|torch|nn|F|np)\b)|(?<!self)(?<!args)\.__dict__"
     r"|\bsys\.modules|\b(__import__|import_module|getmembers|attrgetter|resolve_name|locate)\b"
     r"|\b(Fire|instantiate|get_method|__globals__|f_globals)\b"
 )
@@ -102,11 +105,17 @@ def unused_functions(modules: Modules, settings: str) -> list[str]:
     """The script counts too, since a function that it calls may seed or set up a library."""
     every = {**script_and_imports(), **modules}
     text = "\n".join([settings, *(it.source.decode(errors="replace") for it in every.values())])
-    if not every["__main__"].source or _COMPUTES_NAMES.search(text):
+    if not every["__main__"].source or _is_under_library() or _COMPUTES_NAMES.search(text):
         return []
     counts = Counter(WORD.findall(text))
     names = (name for module in modules.values() for name in functions_of(module))
     return sorted(name for name in names if counts[name.rpartition(".")[2]] == 1)
+
+
+def _is_under_library() -> bool:
+    """A worker of joblib or submitit has its own main program, and doesn't know the script."""
+    main = vars(sys.modules["__main__"])
+    return main.get("__package__") != "flame" and is_library(Path(main.get("__file__") or ""))
 
 
 def counted_digests(module: Module, unused: Collection[str] = ()) -> list[str]:
@@ -159,6 +168,12 @@ def reached_code(modules: Modules, start: list[str]) -> tuple[list[str], set[str
             return texts, {package for name, package in imports if name in words}
         texts += (each.text for each in new)
         waiting = [each for each in waiting if each not in new]
+
+
+def reached_in(sources: Iterable[str | bytes]) -> list[str]:
+    """Return the statements of `reached_code` for sources that have no names, such as cells."""
+    encoded = (it.encode() if isinstance(it, str) else it for it in sources)
+    return reached_code({str(at): Module("", Path(), it) for at, it in enumerate(encoded)}, [])[0]
 
 
 def _is_out_of_reach(statement: str) -> bool:

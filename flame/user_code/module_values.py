@@ -29,7 +29,7 @@ from pydantic import ConfigDict, with_config
 
 from flame.system.call_cache import memoized
 from flame.system.warning import warn_user
-from flame.user_code.counted_code import text_of
+from flame.user_code.counted_code import statements_of, text_of
 from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart, not_written_out
 from flame.user_code.data_store import MissingData, MissingFile
 from flame.user_code.digest_exclusions import is_tool
@@ -164,15 +164,20 @@ def values_now(modules: Modules) -> ModuleValues:
     return ModuleValues(texts, pickles, arguments, secrets.held, os.getpid(), files, text)
 
 
-def with_outside(values: ModuleValues, statements: list[str], imports: set[str]) -> ModuleValues:
+def with_outside(
+    values: ModuleValues, modules: Modules, statements: list[str], imports: set[str]
+) -> ModuleValues:
     """Add the arguments, settings and packages that some `reached_code` names."""
     texts, pickles = Texts(), dict[str, bytes]()
-    flags, settings = named_arguments(statements), named_settings(statements, imports)
+    without_values = (it.source for it in modules.values() if it.name not in values.texts)
+    late = {each.text for source in without_values for each in statements_of(source)}
+    flags, settings = named_arguments(statements, late), named_settings(statements, imports)
     values = replace(values, packages=(*named_packages(imports),))
     if flags is None and not settings:
         return values
     data = DataFiles(secrets := Secrets(), _Pickler)
-    ignored = {name.rpartition(".")[2] for _, name in listed_names()}
+    listed = (name.rpartition(".") for _, name in listed_names())
+    ignored = {key for owner, _, key in listed if owner not in sys.modules}
     for name, value in {**(flags or {}), **settings}.items():
         described = ValueTexts(OUTSIDE, name, value, Path.cwd(), secrets)
         texts |= {name: IGNORED} if name.rpartition(".")[2] in ignored else described.texts

@@ -18,13 +18,15 @@ from flame.user_code.module_search import SCRIPTS, is_users
 
 ARGV = "sys.argv"
 _PARSES = re.compile(
-    r"(?s)\b(def|lambda)\b.*\b(argv|from_cli|tyro\.cli|docopt|parse_(known_)?(intermixed_)?args)"
+    r"\b(argv|from_cli|tyro\.cli|docopt|get_current_context|parse_(known_)?(intermixed_)?args)"
 )
-"""What an import parses is among the values, so this finds only functions."""
-_READS_ALL = re.compile(r"\b(vars|getattr|__dict__|argv|dest)\b")
+_READS_ALL = re.compile(
+    r"\b(vars|getattr|__dict__|argv|dest|add_subparsers|parse_known\w+)\b|add_argument\('(?!-)"
+)
+"""It also finds parsers that take other words than flags, since any flag may precede these."""
 _FLAME = re.compile(r"(^|[/\\])flame(\.exe|[/\\]__main__\.py)?$")
 """This program accepts only its own flags, such as `--resume`."""
-_KEY = r"\b(?!=)(?:(?:\.|\[')(\w+))?"
+_KEY = r"\b(?!=)(?:(?:\.|\['(?=\w+'\]))(\w+))?"
 _SETTINGS = {
     "wandb.config": re.compile(rf"\b[cC]onfig{_KEY}"),
     "absl.FLAGS": re.compile(rf"\b(?:FLAGS|FlagValues|FlagHolder){_KEY}"),
@@ -33,9 +35,13 @@ _SETTINGS = {
 _USUAL_NAME = re.compile(r"(?m)^ *(config|FLAGS) = [\w.]+$")
 
 
-def named_arguments(statements: Collection[str]) -> dict[str, str] | None:
-    """Return the words after each flag that the code may read; None if it parses no arguments."""
-    if not any(map(_PARSES.search, statements)):
+def named_arguments(statements: Collection[str], late: Collection[str]) -> dict[str, str] | None:
+    """Return the words after each flag that the code may read; None if it parses no arguments.
+
+    late: the statements of modules that only a run imports. What others parse is among the values.
+    """
+    in_run = (it for it in statements if it in late or re.search(r"\b(def|lambda)\b", it))
+    if not any(map(_PARSES.search, in_run)):
         return None
     flag, given, text = "", defaultdict[str, list[str]](list), "\n".join(statements)
     for word in () if _FLAME.search(sys.argv[0]) else sys.argv[1:]:

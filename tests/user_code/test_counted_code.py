@@ -41,6 +41,7 @@ def reached(fit, utils):
         ("pass", "...", "@register\ndef draw(): ...", True),
         ("pass", "...", "def draw(done=patch(1)): ...", True),
         ("pass", "getattr(utils, self.name)", "def draw(): ...", True),
+        ("pass", "getattr(optim, self.name, None)", "def draw(): ...", True),
         ("pass", "utils.__dict__[self.name]", "def draw(): ...", True),
         ("pass", "sys.modules[self.name]", "def draw(): ...", True),
         ("pass", "hydra.utils.instantiate(self.config)", "def draw(): ...", True),
@@ -53,6 +54,11 @@ def test_a_function_counts_unless_nothing_can_call_it(kernel, main, fit, utils, 
     Path("script.py").write_text(main or "")
     kernel()("__file__ = 'script.py'" if main else "")
     assert ("utils.draw" not in unused_functions(modules(fit, utils), "")) == counts
+
+
+def test_all_counts_in_the_worker_of_a_library(kernel):
+    kernel()(f"__file__ = {pytest.__file__!r}")
+    assert unused_functions(modules("...", "def draw(): ..."), "") == []
 
 
 @pytest.mark.parametrize(
@@ -68,6 +74,10 @@ def test_a_function_counts_unless_nothing_can_call_it(kernel, main, fit, utils, 
         ("'--to'", "utils.parse().mu", ["mu", "out", "f"]),  # the script may declare it
         ("'--out'", "sys.argv[2]", ["mu", "out", "f"]),
         ("'--out'", "OmegaConf.from_cli()", ["mu", "out", "f"]),
+        ("'--out'", "click.get_current_context().params['mu']", ["mu", "out", "f"]),
+        ("'--out'); p.add_argument('rate'", "utils.parse().rate", ["mu", "out", "f"]),
+        ("'--out'); p.add_subparsers(", "utils.parse().func", ["mu", "out", "f"]),
+        ("'--out'); p.parse_known_args(", "utils.parse()[1]", ["mu", "out", "f"]),
         ("'--out'", "...", None),
     ],
 )
@@ -75,7 +85,7 @@ def test_a_flag_counts_unless_it_is_known_to_be_unread(monkeypatch, declared, fi
     monkeypatch.setattr(sys, "argv", ["study.py", "--mu", "-1", "--out=a", "-f", "b"])
     parse = f"def parse(): p.add_argument('--mu'); p.add_argument({declared}); p.parse_args()"
     values = {"mu": "-1", "out": "a", "f": "b"}
-    flags = named_arguments(reached(fit, parse)[0])
+    flags = named_arguments(reached(fit, parse)[0], ())
     assert flags == (named and {f"sys.argv.{it}": values[it] for it in named})
 
 
@@ -83,7 +93,7 @@ def test_a_flag_counts_unless_it_is_known_to_be_unread(monkeypatch, declared, fi
 def test_the_flags_of_flame_and_of_a_kernel_are_not_the_users(monkeypatch, kernel, words):
     monkeypatch.setattr(sys, "argv", words)
     kernel()("_ih = []")
-    assert named_arguments(reached("parser.parse_known_args()", "")[0]) == {}
+    assert named_arguments(reached("parser.parse_known_args()", "")[0], ()) == {}
 
 
 def test_only_packages_that_flame_does_not_require_count():
@@ -103,6 +113,7 @@ class Config(dict):
         ("config = wandb.config", "config['mu']", ["mu"]),
         ("run = wandb.run", "run.config.mu", ["mu"]),
         ("from wandb import config as c", "c.mu", ["mu", "out"]),
+        ("", "wandb.config['mu-decay']", ["mu", "out"]),
         ("", "dict(wandb.config)", ["mu", "out"]),
         ("", "wandb.log", []),
     ],
@@ -277,18 +288,29 @@ def vouch(run, monkeypatch, capsys):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "read",
-    ["open('rate1.txt').read()", "open(f'rate{1}.txt').read()", "os.environ['RATE']"],
+    [
+        "open('rate1.txt').read()",
+        "open(f'rate{1}.txt').read()",
+        "os.environ['RATE']",
+        "os.environ['Rate']",
+        "utils.read()",
+    ],
 )
 def test_a_mark_covers_no_later_change_of_what_its_edit_reads(run, monkeypatch, capsys, read):
     def write(text):
         Path("rate1.txt").write_text(text)
         monkeypatch.setenv("RATE", text)
+        monkeypatch.setenv("Rate", text)
 
+    if "utils" in read:
+        edit("utils.py", "def rate", "def read(): return open('rate1.txt').read()\ndef rate")
     first = run()
     write("0.2")
     edit("method.py", "utils.rate()", f"float({read})")
     vouch(run, monkeypatch, capsys)
     assert run() == run() == first
+    run(2)
+    assert rows() == ([2], [])
     write("0.3")
     with pytest.warns(match="other contents of"):
         assert model_of(run()) != model_of(first)
@@ -373,6 +395,20 @@ def test_parsed_arguments_count_and_a_resume_uses_the_stored_ones(run, project, 
     forget_modules(project)
     assert flame("resume", str(cut)).exit_code == 0
     assert model_of(cut) == model_of(whole) != model_of(first)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("start", ["", "import utils\nFLAME_IGNORES = ['utils.rate']"])
+def test_arguments_count_that_a_runs_own_import_parses(run, monkeypatch, start):
+    Path("options.py").write_text("import sys\nRATE = float(sys.argv[2])")
+    Path("method.py").write_text(METHOD % "RATE")
+    edit("method.py", "        return", "        from options import RATE\n        return")
+    monkeypatch.setattr(sys, "argv", ["study.py", "--rate", "0.1"])
+    first = run(start=start)
+    assert run(start=start) == first
+    sys.argv[2] = "0.3"
+    with pytest.warns(match="`sys.argv.rate`"):
+        assert model_of(run(start=start)) != model_of(first)
 
 
 @pytest.mark.slow

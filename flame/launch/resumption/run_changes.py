@@ -15,7 +15,13 @@ from flame.store.provenance import Origin, counted_origin
 from flame.store.rundir import RunDir
 from flame.store.variable_differences import changed_values, other_values, uncompared_values
 from flame.user_code.code_copy import Code, digest_of
-from flame.user_code.counted_code import WORD, edited_definitions, have_one_code, ignored_by
+from flame.user_code.counted_code import (
+    WORD,
+    edited_definitions,
+    have_one_code,
+    ignored_by,
+    reached_in,
+)
 from flame.user_code.inputs.cached_inputs import named_in
 from flame.user_code.inputs.changed_inputs import InputChanges, InputsNow, homes_of
 from flame.user_code.inputs.record import Record
@@ -105,11 +111,13 @@ def change_since(
 
 
 def with_named_inputs(version: KeptVersion, run: RunDir, request: RunRequest) -> KeptVersion:
-    """Add the files and variables that only the edited code names, and so no record has."""
-    folders = homes_of(request.code, request.runs).values()
-    old, new = (named_in(code.texts, folders) for code in (run.code or Code(), request.code))
-    named = {key: digest for key, digest in new.items() if key not in old}
-    return replace(version, inputs={**version.inputs, **named})
+    """Add the files and variables that only the edit names or reaches, and so no record has."""
+    folders, inputs = homes_of(request.code, request.runs).values(), {**version.inputs}
+    whole = [code.texts for code in (run.code or Code(), request.code)]
+    for both in whole, map(reached_in, whole):
+        old, new = (named_in(texts, folders) for texts in both)
+        inputs |= {key: digest for key, digest in new.items() if key not in old}
+    return replace(version, inputs=inputs)
 
 
 def _other_code(

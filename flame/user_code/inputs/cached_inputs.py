@@ -22,6 +22,7 @@ from flame.user_code.inputs.record import COMPILED_FORMATS, Input, is_users_file
 from flame.user_code.inputs.recorder import READ_BY
 from flame.user_code.module_search import Modules
 from flame.user_code.module_values import changed_by_runs
+from flame.user_code.secrets_in_source import typed_keys
 from flame.user_code.syntax_trees import nested_codes
 
 
@@ -80,7 +81,7 @@ def _among(
 ) -> Iterator[Input]:
     folders = {"", *folders, *filter(os.path.isdir, texts)}
     for text in (it for it in texts if re.fullmatch(r"[^\0\n]*\w[^\0\n]*", it)):
-        if with_variables and text.isupper() and text.isidentifier():
+        if with_variables and text.isidentifier() and text not in typed_keys():
             yield look_at("read", f"${text}")
         files = (
             it
