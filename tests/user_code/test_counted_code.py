@@ -398,6 +398,22 @@ def test_parsed_arguments_count_and_a_resume_uses_the_stored_ones(run, project, 
 
 
 @pytest.mark.slow
+def test_a_missing_file_of_a_vouched_edit_counts_unless_a_run_makes_it(run, monkeypatch, capsys):
+    first = run()
+    read = "float(open('rate.txt').read()) if os.path.exists('rate.txt') else utils.rate()"
+    edit("method.py", "utils.rate()", f"({read}) + open('out.log', 'a').write('')")
+    vouch(run, monkeypatch, capsys)
+    assert run() == first
+    run(2)
+    assert Path("out.log").exists()
+    assert run() == first
+    assert rows() == ([2], [])
+    Path("rate.txt").write_text("0.3")
+    with pytest.warns(match=r"rate\.txt"):
+        assert model_of(run()) != model_of(first)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("start", ["", "import utils\nFLAME_IGNORES = ['utils.rate']"])
 def test_arguments_count_that_a_runs_own_import_parses(run, monkeypatch, start):
     Path("options.py").write_text("import sys\nRATE = float(sys.argv[2])")

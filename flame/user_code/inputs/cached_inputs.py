@@ -18,12 +18,14 @@ from typing import Any
 import psutil
 
 from flame.user_code.counted_code import quoted_in
-from flame.user_code.inputs.record import COMPILED_FORMATS, Input, is_users_file, look_at
+from flame.user_code.inputs.record import AWAITED, COMPILED_FORMATS, Input, is_users_file, look_at
 from flame.user_code.inputs.recorder import READ_BY
 from flame.user_code.module_search import Modules
 from flame.user_code.module_values import changed_by_runs
 from flame.user_code.secrets_in_source import typed_keys
 from flame.user_code.syntax_trees import nested_codes
+
+_FILE = re.compile(r"[\w/.-]+\.[a-zA-Z]\w*")
 
 
 def cached_inputs(modules: Modules, attributes: Collection[str] = ()) -> Iterator[Input]:
@@ -70,10 +72,13 @@ def _named_by(function: FunctionType) -> Iterator[Input]:
     yield from _among(texts, [folder], with_variables=bool(names & {"environ", "getenv"}))
 
 
-def named_in(sources: Iterable[str | bytes], folders: Iterable[str]) -> dict[str, str]:
+def named_in(sources: Iterable[str | bytes], folders: Collection[str]) -> dict[str, str]:
     """Return the digests of the files and variables that some code has in quotes, by their keys."""
     texts = [text for source in sources for text in quoted_in(source)]
-    return {it.key: it.digest for it in _among(texts, folders, with_variables=True, how="read")}
+    found = [*_among(texts, folders, with_variables=True, how="read")]
+    paths = (os.path.join(at, it) for it in texts if _FILE.fullmatch(it) for at in ("", *folders))
+    found += (look_at(AWAITED, it) for it in paths if not os.path.exists(it))
+    return {it.key: it.digest for it in found}
 
 
 def _among(

@@ -149,7 +149,7 @@ class InputsNow:
 
     def _is_cache(self, each: Input, now: str) -> bool:
         """A run that has made the file must still have its inputs, or it would make another."""
-        if now != MISSING and not each.is_data:
+        if now != MISSING and not each.is_data and each.how != inputs.AWAITED:
             return False
         paths = Path(os.path.abspath(each.name)), *Path(os.path.abspath(each.name)).parents
         writers = (record for path in paths for record in self._writers.get(str(path), ()))
@@ -184,7 +184,7 @@ def _compared(record: Record) -> list[Input]:
     outputs, variables = outputs_among(record.inputs), set[str]()
     found = []
     for each in record.inputs:
-        if each.how not in ("read", "probed", "pattern") or each.name in variables:
+        if each.how not in ("read", "probed", "pattern", inputs.AWAITED) or each.name in variables:
             continue
         if each.is_variable:
             variables.add(each.name)  # a later process has what the code set

@@ -33,6 +33,8 @@ MISSING, FOLDER, THERE, KEY, UNSTEADY = "missing", "folder", "there", "key", "un
 """What stands for a digest. `UNSTEADY`: somebody else has changed it during the run."""
 CALLED = "called"
 """How a run has used a function that no code names."""
+AWAITED = "awaited"
+"""Stands for the use of a missing file that a vouched edit names, and may read or write."""
 MAY_NAME_FOLDERS, NO_FOLDER = ("TEMP", "TMP", "SCRATCH"), "!"
 """Variables of a job that may be settings too, and what then ends their digests."""
 COMPILED_FORMATS = (".safetensors", ".parquet", ".arrow", ".h5", ".hdf5", ".onnx", ".pt", ".pth")
