@@ -10,7 +10,7 @@ from pydantic import create_model
 
 import flame
 from flame.analysis.tuning.sweep_results import swept
-from flame.cli.screens.table_and_plot import _labels
+from flame.cli.screens.table_and_plot import parse_labels
 from flame.config import Condition, ConfigError
 from flame.config.experiments import Experiments, shipped
 from flame.config.fingerprint import condition_fp, run_fp
@@ -174,7 +174,7 @@ def test_results_and_figures_take_them(tmp_path):
     usual = {"fedbuff clients_per_round=2 rounds=3": "Mine"}
     assert results.table(labels=usual).cells()[-1][0] == "Mine"
     labels = {row: "Mine", "goal": "K", "stop.commits": "T"}
-    assert _labels(f"{row}=Mine,goal=K,stop.commits=T", results) == labels
+    assert dict(parse_labels(f"{row}=Mine,goal=K,stop.commits=T", results)) == labels
     titles, *_, last = results.table(labels=labels).cells()
     assert (titles[:3], last[0]) == (["baseline", "K", "T"], "Mine")
     [axes] = results.plot(labels={row: "Mine"}, legend=False).figure.axes

@@ -236,7 +236,7 @@ BUGS = {
     ),
     "draws ignore the samples": (
         ROUNDS | {"select": {"type": "random", "by": "samples"}, "partition": "sizes"},
-        (select.Random, "_draw_by_samples", lambda self, view, want: view.free[:want]),
+        (select.random, "draw_by_samples", lambda view, want, *_: view.free[:want]),
         "`by: samples`",
     ),
     "Poisson cohorts have one size": (

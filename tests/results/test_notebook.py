@@ -1,6 +1,7 @@
 """Runs in a notebook, and the tutorial's notebook against its page."""
 
 import json
+import sys
 
 import nbformat
 import pytest
@@ -10,6 +11,12 @@ from IPython.utils.capture import capture_output
 import flame
 from bench.manual import tutorial
 from flame.launch.results import notebook
+
+
+@pytest.fixture(autouse=True)
+def _main_module(monkeypatch):
+    """A shell replaces it, and later tests would then seem to run in a notebook."""
+    monkeypatch.setitem(sys.modules, "__main__", sys.modules["__main__"])
 
 
 def test_the_notebook_is_that_of_the_page():

@@ -66,18 +66,14 @@ def test_each_tensor_is_hashed_once_and_models_as_in_the_releases(tmp_path, monk
     hashed = {Tensor: [], ResultTensor: []}
 
     def noting(x, head, how):
-        is_from_thread = getattr(x, "_hashing", None) is not None
-        digest = how(x, head)
-        if not is_from_thread:
-            hashed[type(x)].append(digest)
+        hashed[type(x)].append(digest := how(x, head))
         return digest
 
     for kind in hashed:
         monkeypatch.setattr(kind, "_hash", lambda x, head, how=kind._hash: noting(x, head, how))
     run = flame.run(wide(), runs=tmp_path)
     assert len(hashed[Tensor]) == 1 + 6
-    # With a second core, a thread also hashes the update of the job that is tried before the run.
-    assert len(hashed[ResultTensor]) == len(set(hashed[ResultTensor])) in (2 * 6, 2 * 6 + 1)
+    assert len(hashed[ResultTensor]) == len(set(hashed[ResultTensor])) == 2 * 6
     theta = torch.nn.utils.parameters_to_vector(run.model().parameters()).detach().numpy()
     whole = f"float32[{theta.size}]".encode() + theta.tobytes()
     assert models(run)[-1] == blake2b(whole, digest_size=16).hexdigest()
