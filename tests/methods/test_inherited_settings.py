@@ -42,6 +42,8 @@ def kept_models(name, **changes):
     usual = {"lr": 0.05, "batch_size": 8, "optimizer": "SGD", "steps": 9, "epochs": 2}
     if name in ("decomfl", "fedkseed"):
         del usual["epochs"]
+    if name == "centralized":  # as for the others, the steps end inside the second epoch
+        usual["steps"] *= 3
     method = METHODS[name] | ({} if name == "fedsgd" else usual) | changes
     settings = {"task": Sites(), "clients": 3, "stop": {"rounds": 4}, "fine_tune": None}
     baseline = name if name in shipped_baselines() else "fedavg"

@@ -52,7 +52,7 @@ def test_only_a_begun_run_goes_on_with_a_trace_that_has_no_unit(tmp_path):
 
     with patch("flame.launch.preflight.preparation.unclear_traces", return_value=()):
         old = run(1, "old")
-    assert_refused(lambda: run(2, "new"), "`bandwidth` has no known unit", "`rate_unit: Mbit/s`")
+    assert_refused(lambda: run(2, "new"), "`bandwidth` has no known unit", "{rate_unit: Mbit/s}")
     meant = run(2, "new", up_format={"rate_unit": "Mbit/s"})
     longer = resume_run(old.path, lambda _: Ui(), print, ["stop.rounds=2"])
     assert longer.virtual_s == meant.virtual_s

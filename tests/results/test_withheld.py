@@ -1,5 +1,7 @@
 """A table shows no number that flame knows to be wrong, or that is of another model."""
 
+import re
+
 import pytest
 
 import flame
@@ -150,9 +152,10 @@ def test_no_reader_has_a_score_of_a_server_that_lacks_layers(tmp_path, capsys):
     capsys.readouterr()
     run.path.rename(run.path.with_name("renamed"))
     assert call("runs", ["--runs", str(tmp_path / "runs")]) == 0
-    rows = [line.split() for line in capsys.readouterr().out.splitlines() if "COMPLETED" in line]
+    rows = [line for line in capsys.readouterr().out.splitlines() if "COMPLETED" in line]
     score = f"{results.finals()['score'][0]:.3f}"
-    assert {row[0]: row[4] for row in rows} == {"fedavg": score, "fedrep": "-"}
+    scores = {row.split()[0]: re.findall(r"\b0\.\d{3}\b", row) for row in rows}
+    assert scores == {"fedavg": [score], "fedrep": []}
 
 
 class OnlyPersonal(flame.Algorithm):
