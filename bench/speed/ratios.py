@@ -156,8 +156,6 @@ def serve(tree, written):
             held = {(name, rounds): work.drawn()}
         begun, ends[:] = cpu_seconds(), []
         accuracy, model = side(work, *held[name, rounds], settings, end_round)
-        if rounds and (work.penalty or work.has_own_server):
-            del ends[:1]  # flame's trial has computed the second round
         seconds, round_s = cpu_seconds() - begun, (ends[-1] - ends[0]) / max(1, len(ends) - 1)
         if not rounds and work.baseline == "fedavg":
             torch.save(flat(model()) - flat(work.first_model()), "moved.pt")
