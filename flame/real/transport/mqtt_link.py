@@ -31,11 +31,14 @@ from typing import Any
 
 from paho.mqtt.client import (
     Client,
+    ConnectFlags,
+    DisconnectFlags,
     MQTTMessage,
     MQTTMessageInfo,
     MQTTv311,
 )
 from paho.mqtt.enums import CallbackAPIVersion, MQTTErrorCode
+from paho.mqtt.properties import Properties
 from paho.mqtt.reasoncodes import ReasonCode
 
 from flame.core.time import SECOND
@@ -286,9 +289,16 @@ class MqttLink:
 
     # --- callbacks, run by paho's thread ---
 
-    def _on_connect(self, client: Client, data: Any, flags: Any, code: ReasonCode, *_: Any) -> None:
-        if code.is_failure:
-            self._refuse(f"the connection was refused: {code}")
+    def _on_connect(
+        self,
+        client: Client,
+        data: Any,
+        flags: ConnectFlags,
+        reason: ReasonCode,
+        properties: Properties | None,
+    ) -> None:
+        if reason.is_failure:
+            self._refuse(f"the connection was refused: {reason}")
         else:
             topics = [(topic, 1) for topic in self._filters]
             self.gauge.sent(client.subscribe(topics)[1] or 0, 0, monotonic_ns())
@@ -296,9 +306,16 @@ class MqttLink:
     def _on_publish(self, client: Client, data: Any, mid: int, *reasons: Any) -> None:
         self.gauge.acknowledged(mid, monotonic_ns())
 
-    def _on_subscribe(self, client: Client, data: Any, mid: int, codes: Any, *_: Any) -> None:
+    def _on_subscribe(
+        self,
+        client: Client,
+        data: Any,
+        mid: int,
+        reasons: list[ReasonCode],
+        properties: Properties | None,
+    ) -> None:
         self.gauge.acknowledged(mid, monotonic_ns())
-        answers = zip(self._filters, codes, strict=False)
+        answers = zip(self._filters, reasons, strict=False)
         refused = [topic for topic, code in answers if code.is_failure]
         if refused:
             self._refuse(f"it refused the subscription to {', '.join(refused)}")
@@ -313,7 +330,14 @@ class MqttLink:
             self._refused = why
             self._gate.notify_all()
 
-    def _on_disconnect(self, client: Client, data: Any, flags: Any, reason: Any, *_: Any) -> None:
+    def _on_disconnect(
+        self,
+        client: Client,
+        data: Any,
+        flags: DisconnectFlags,
+        reason: ReasonCode,
+        properties: Properties | None,
+    ) -> None:
         with self._gate:
             was_ready, self._ready = self._ready, False
         if was_ready and not self._closing:

@@ -240,7 +240,14 @@ class NoJournal:
     def place(self) -> JournalPlace:
         return JournalPlace(0, self.seq, b"")
 
-    def append(self, *step: Any) -> None:
+    def append(
+        self,
+        node: str,
+        now: int,
+        event: Event,
+        released: Sequence[TimerKey],
+        effects: Sequence[Effect] | None,
+    ) -> None:
         self.seq += 1
 
     def close(self) -> None: ...
