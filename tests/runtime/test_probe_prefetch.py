@@ -73,7 +73,7 @@ def test_a_job_draws_for_itself_once_the_threads_have_ended(monkeypatch):
 
 def test_a_caller_that_flushes_denormals_draws_alone():
     if not torch.set_flush_denormal(True):
-        pytest.skip("this processor can't")
+        pytest.skip("this processor can't flush denormal numbers")
     try:
         assert not expecting_one_job()[0]._begun
     finally:

@@ -317,7 +317,6 @@ def test_a_mark_covers_no_later_change_of_what_its_edit_reads(run, monkeypatch, 
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore::UserWarning")
 def test_no_mark_keeps_a_run_whose_first_weights_cannot_be_compared(run, monkeypatch, capsys):
     edit("task.py", "return net(8)", "Path('saved').write_text('')\n        return net(8)")
     first = run()
