@@ -11,7 +11,6 @@ from typer.testing import CliRunner
 import flame
 from flame.cli.entry import app
 from flame.methods.method import Given
-from flame.policies.partition import largest_share
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.task_setting import owners_of
 from flame.vectors import vector
@@ -26,6 +25,7 @@ from tests.methods.personal_loops import (
     simulate,
     trained,
 )
+from tests.policies.skew import largest_share
 from tests.refusals import assert_refused
 
 UNSEEN = {"unseen": 2, "per_client": True}

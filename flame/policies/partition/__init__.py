@@ -11,7 +11,7 @@ from flame.policies.partition.column import Column
 from flame.policies.partition.dirichlet import Dirichlet
 from flame.policies.partition.labels import Labels
 from flame.policies.partition.niid_label import NiidLabel
-from flame.policies.partition.rule import PartitionRule, Positions, largest_share
+from flame.policies.partition.rule import PartitionRule, Positions
 from flame.policies.partition.shards import Shards
 from flame.policies.partition.sizes import UnequalSizes
 from flame.policies.partition.stored import Stored
@@ -35,7 +35,6 @@ __all__ = [
     "UnequalSizes",
     "Uniform",
     "deal",
-    "largest_share",
 ]
 
 

@@ -100,17 +100,12 @@ def _undeclared_error(condition: Condition, facts: Facts) -> Iterator[str | Doub
         )
 
 
-def has_own_evaluate(condition: Condition) -> bool:
-    method = condition.method
-    return isinstance(method, Algorithm) and type(method).evaluate is not Algorithm.evaluate
-
-
 def unseen_personal_models(condition: Condition) -> Refusal | None:
     """Return the mistake of a stop rule that would judge personal models by the server's."""
     method, is_meant = condition.method, "rule_reads" in condition.stop.model_fields_set
     if not (condition.stop.rule and condition.has_personal_scores) or is_meant:
         return None
-    if condition.validates_fine_tuning or has_own_evaluate(condition):
+    if condition.validates_fine_tuning or condition.has_own_evaluation:
         return None
     if not method.has_personal_models:
         return Refusal(

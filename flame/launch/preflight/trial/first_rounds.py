@@ -33,7 +33,7 @@ from flame.core.computations import (
 )
 from flame.core.time import in_seconds
 from flame.errors import ConfigError
-from flame.launch.preflight.checks.trial_findings import has_own_evaluate, ignored_rows
+from flame.launch.preflight.checks.trial_findings import ignored_rows
 from flame.launch.preflight.trial.fedavg_comparison import acting_settings, fedavg_agrees
 from flame.launch.preflight.trial.notes import JobNote, SavingJob, TrialNotes
 from flame.launch.preflight.trial.system_model import with_checked_model
@@ -127,7 +127,7 @@ def _deciding(condition: Condition) -> str:
 
 
 def _first_rounds(condition: Condition) -> Condition:
-    method, evaluates = condition.method, has_own_evaluate(condition)
+    method, evaluates = condition.method, condition.has_own_evaluation
     changes: dict[str, object] = {
         "stop": StopRules(rounds=1),
         "eval": condition.eval.model_copy(update={"every": int(evaluates)}),
