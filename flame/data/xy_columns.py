@@ -104,7 +104,8 @@ class Points(NamedTuple):
             return lines, read_numbers(columns, decimal)
         except OddCell as odd:
             what = f"line {lines[columns[odd.column].index(odd.cell)]} has {shown(odd.cell)}"
-            raise ConfigError(f"{what}, which {odd}", "write numbers like 1200 or 0.85") from None
+            hint = "write numbers like 1200 or 0.85; flame reads no dates, so give seconds instead"
+            raise ConfigError(f"{what}, which {odd}", hint) from None
 
     def decimal_sign(self, places: Collection[int]) -> str | None:
         """Return the sign that the file shows, if these columns need one. Raises ConfigError."""

@@ -410,10 +410,7 @@ def _usual_network(
 
 def traces_of_links(wan: Wan) -> dict[Direction, list[LinkTrace]]:
     """Return the traces that clients get in turn. Raises ConfigError for an invalid file."""
-    return {
-        "down": read_traces(wan.down_trace, "network.down_trace", wan.down_format),
-        "up": read_traces(wan.up_trace, "network.up_trace", wan.up_format),
-    }
+    return {"down": read_traces(wan, "down"), "up": read_traces(wan, "up")}
 
 
 def own_networks(condition: Condition) -> Mapping[str, Wan]:

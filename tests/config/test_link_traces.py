@@ -23,7 +23,7 @@ def trace_of(text, folder, **form):
     wan = Wan(up_trace=str(folder / "trace"), up_format=TraceFormat(**form))
     for doubt in unclear_traces(wan):
         raise ConfigError(doubt.what, doubt.remedy)
-    return read_traces(wan.up_trace, "network.up_trace", wan.up_format)[0]
+    return read_traces(wan, "up")[0]
 
 
 @pytest.mark.parametrize(
@@ -210,7 +210,7 @@ def test_both_directions_may_be_columns_of_one_compressed_log(tmp_path):
     assert (usual.down_mbit, usual.up_mbit) == (8, 2)
     log.write_bytes(log.read_bytes()[:8] + bytes(40))
     with pytest.raises(ConfigError, match="can't be unpacked"):
-        read_traces(str(log), "network.up_trace")
+        read_traces(Wan(up_trace=str(log)), "up")
 
 
 UNITLESS = "Download", "DL_bitrate", "rxkB/s", "throughputkbps", "DLKbps", "кбит/с", "Mbit/min"
@@ -240,6 +240,22 @@ def test_one_refusal_lists_whole_formats_with_what_each_gives(text, right, tmp_p
         trace = trace_of(text, tmp_path, **yaml.safe_load(written))
         expected = pytest.approx((float(mbit), float(length_s)), rel=1e-3)
         assert (trace.mean_mbit, trace.period / SECOND) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "remedy"),
+    [
+        ("time,mbps\n2024-01-01 12:00:00,1\n2024-01-01 12:00:01,2\n", "no dates, so give seconds"),
+        ("2024-01-01T12:00:00Z\t1\n2024-01-01T12:00:01Z\t2\n", "no dates, so give seconds"),
+        ("2024-01-01 12:00:00,1\n2024-01-01 12:00:01,2\n", "give seconds (not dates)"),
+        ("date,cell,mbps\n2024-01-01,1,1\n2024-01-02,2,2\n", "has its times as numbers"),
+        ("client_id,mbps\n0,50\n1,2\n", "`network.up_mbit`. Only if a column has times, add"),
+    ],
+)
+def test_a_file_without_numbers_for_times_gets_its_remedy(text, remedy, tmp_path):
+    with pytest.raises(ConfigError) as refused:
+        trace_of(text, tmp_path)
+    assert remedy in refused.value.hint
 
 
 def test_a_price_asks_for_the_format_too(tmp_path):

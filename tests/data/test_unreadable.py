@@ -4,6 +4,7 @@ import pytest
 from PIL import Image
 
 from flame.config.fleet.link_traces import read_traces
+from flame.config.fleet.wan import Wan
 from flame.data.images.folder_reader import names_in
 from flame.data.pictures import read_folder
 from flame.data.train_test_files import files_of
@@ -28,7 +29,9 @@ def test_a_class_of_pictures(inaccessible, pets, read):  # noqa: F811
     assert_refused(lambda: read(pets), "dog", "Permission denied")
 
 
-@pytest.mark.parametrize("read", [files_of, lambda file: read_traces(str(file), "traces")])
+@pytest.mark.parametrize(
+    "read", [files_of, lambda file: read_traces(Wan(up_trace=str(file)), "up")]
+)
 def test_a_file_in_a_closed_folder(inaccessible, tmp_path, read):  # noqa: F811
     (file := tmp_path / "rows.csv").write_text("1,2\n")
     inaccessible(tmp_path)

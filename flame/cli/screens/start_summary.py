@@ -171,8 +171,8 @@ def _as_read(condition: Condition, measured: LearnerFacts) -> Iterator[tuple[str
         yield "same_clients", "ignored by this selector"
     if may_change_jobs(condition.system_model):
         yield "times", "nominal on this screen, since `system_model` changes each job"
-    for way, paths in condition.network.traces.items():
-        traces = read_traces(paths, f"network.{way}_trace", condition.network.trace_format(way))
+    for way in condition.network.traces:
+        traces = read_traces(condition.network, way)
         rates, length_s = [t.mean_mbit for t in traces], fmean(t.period for t in traces) / SECOND
         spread = f" ({len(rates)} traces, {min(rates):.4g} to {max(rates):.4g})"
         spread = spread if len(rates) > 1 else ""

@@ -93,8 +93,8 @@ class Wan(Frozen):
         """Whether the time of a transfer depends on when it begins."""
         return bool(self.traces or self.server_mbits)
 
-    def trace_format(self, way: Direction) -> TraceFormat | None:
-        return self.down_format if way == "down" else self.up_format
+    def trace_format(self, way: Direction) -> TraceFormat:
+        return (self.down_format if way == "down" else self.up_format) or TraceFormat()
 
     def mbit(self, way: Direction, client: int = 0) -> float | None:
         """Return the constant bandwidth of the client with this number."""
