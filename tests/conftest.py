@@ -80,7 +80,7 @@ def only_values_of_projects():
     from flame.user_code import module_values
 
     def variables(owner, module, prefix=""):
-        return () if module.startswith(("tests.", "bench.")) else of_any(owner, module, prefix)
+        return () if module.name.startswith(("tests.", "bench.")) else of_any(owner, module, prefix)
 
     with pytest.MonkeyPatch.context() as patch:
         of_any = module_values._variables

@@ -157,8 +157,9 @@ class Code:
             digests = {name: counted_digests(self.modules[name], unused) for name in each.modules}
             counted[where] = short_digest(ascii([each.digest, digests]).encode())
         start = [settings, values.held, *(each.text for each in self.plug_ins.values())]
-        statements, imports = reached_code(self.modules, start)
-        imports.update(*(each.imports for each in self.plug_ins.values()))
+        statements = reached_code((it.source for it in self.modules.values()), start)
+        parts: list[Module | PlugInCode] = [*self.modules.values(), *self.plug_ins.values()]
+        imports = {*values.imports, *(name for part in parts for name in part.imports)}
         values = replace(values, counted=counted, unused=(*unused,))
         return with_outside(values, self.modules, statements, imports)
 

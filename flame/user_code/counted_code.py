@@ -26,7 +26,7 @@ _COMPUTES_NAMES = re.compile(
     r"(?<!\.)(?<!def )\b(eval|exec|globals|locals)\("
     r"|\b(getattr|vars|dir)\((?!(self|args|torch|nn|F|np)\b)|(?<!self)(?<!args)\.__dict__"
     r"|\bsys\.modules|\b(__import__|import_module|getmembers|attrgetter|resolve_name|locate)\b"
-    r"|\b(Fire|instantiate|get_method|__globals__|f_globals)\b"
+    r"|\b(Fire|hydra\.utils|instantiate|get_method|__globals__|f_globals)\b"
 )
 _LITERALS = (ast.Constant, ast.Tuple, ast.List, ast.Dict, ast.UnaryOp, ast.unaryop, ast.Load)
 WORD = re.compile(r"\w+")
@@ -131,7 +131,7 @@ def have_one_code(stored: Modules, now: Modules) -> bool:
     )
 
 
-# ---- What a run may call, which decides on its arguments, settings and packages.
+# ---- What a run may call, which decides on its arguments and settings.
 
 
 def text_of(values: Iterable[Any], variable: str = "") -> str:
@@ -151,29 +151,22 @@ def text_of(values: Iterable[Any], variable: str = "") -> str:
     return "\n".join(sorted(lines - {variable}))
 
 
-def reached_code(modules: Modules, start: list[str]) -> tuple[list[str], set[str]]:
-    """Return the statements that a run may use, and the libraries and modules that these name.
+def reached_code(sources: Iterable[str | bytes], start: Iterable[str] = ()) -> list[str]:
+    """Return the statements that a run may use.
 
     The search goes by words alone, so any `draw` reaches every function `draw`.
     """
-    every = [each for module in modules.values() for each in statements_of(module.source)]
-    imports = [pair for module in modules.values() for pair in _imports_of(module.source)]
+    every = [each for source in sources for each in statements_of(source)]
     waiting = [each for each in every if each.is_function]
     others = (each.text for each in every if not each.is_function)
     texts = [*start, *(text for text in others if not _is_out_of_reach(text))]
     while True:
-        words = {*WORD.findall(text := "\n".join(texts)), "*"}
+        words = {*WORD.findall(text := "\n".join(texts))}
         is_open = _COMPUTES_NAMES.search(text)
         if not (new := [each for each in waiting if is_open or each.name in words]):
-            return texts, {package for name, package in imports if name in words}
+            return texts
         texts += (each.text for each in new)
         waiting = [each for each in waiting if each not in new]
-
-
-def reached_in(sources: Iterable[str | bytes]) -> list[str]:
-    """Return the statements of `reached_code` for sources that have no names, such as cells."""
-    encoded = (it.encode() if isinstance(it, str) else it for it in sources)
-    return reached_code({str(at): Module("", Path(), it) for at, it in enumerate(encoded)}, [])[0]
 
 
 def _is_out_of_reach(statement: str) -> bool:
@@ -183,19 +176,6 @@ def _is_out_of_reach(statement: str) -> bool:
     return statement.startswith("import ") or (
         statement.startswith("from ") and " as " not in statement
     )
-
-
-@lru_cache(1024)
-def _imports_of(source: bytes) -> list[tuple[str, str]]:
-    """Return each name that an import binds, with its module."""
-    found = list[tuple[str, str]]()
-    for node in (each for it in statements_of(source) for each in ast.walk(it.node)):
-        match node:
-            case ast.Import(names):
-                found += ((it.asname or it.name.partition(".")[0], it.name) for it in names)
-            case ast.ImportFrom(str(module), names, 0):
-                found += ((it.asname or it.name, module) for it in names)
-    return found
 
 
 def quoted_in(source: str | bytes) -> Iterator[str]:

@@ -33,7 +33,7 @@ from flame.user_code.counted_code import statements_of, text_of
 from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart, not_written_out
 from flame.user_code.data_store import MissingData, MissingFile
 from flame.user_code.digest_exclusions import is_tool
-from flame.user_code.module_search import Module, Modules
+from flame.user_code.module_search import Module, Modules, is_own, is_users
 from flame.user_code.outside_values import (
     named_arguments,
     named_packages,
@@ -101,7 +101,7 @@ class ModuleValues:
 
     arguments: the script's command line without its secrets, if the code parses that.
     data: the files that have the data among the values (`data_pickles`).
-    held: the `text_of` the objects among the values. It isn't stored.
+    held: the `text_of` the objects among the values. It isn't stored. imports: their modules.
     counted: the digest of each plug-in's counted code. Releases up to 0.15 have none.
     unused: the functions that don't count. packages: those whose versions do.
     secrets: what the pickles only refer to. process: the one that had them. Neither is stored.
@@ -117,6 +117,7 @@ class ModuleValues:
     counted: Mapping[str, str] = field(default_factory=dict)
     unused: tuple[str, ...] = ()
     packages: tuple[str, ...] = ()
+    imports: tuple[str, ...] = ()
 
     @property
     def record(self) -> Texts:
@@ -142,11 +143,12 @@ def values_now(modules: Modules) -> ModuleValues:
     variables = {name: [*_described(modules[name], secrets)] for name in imported}
     texts, pickles, first_names = {}, dict[str, dict[str, bytes]](), dict[int, str]()
     arguments, data = None, DataFiles(secrets, _Pickler)
-    held = list[str]()
+    held, imports = list[str](), set[str]()
     for name, its in variables.items():
         found, pickles[name] = Texts(), {}
         for variable, value, described in its:
             found |= described.texts
+            imports |= described.imports
             held.append(text_of(described.met, f"{name}.{variable}"))
             if issubclass(type(value), ArgumentParser | Namespace):
                 arguments = [*secrets.without_secrets(sys.argv[1:])]
@@ -160,14 +162,14 @@ def values_now(modules: Modules) -> ModuleValues:
         if counted := _as_before_runs(sys.modules[name], found):
             texts[name] = counted
     pickles = {name: pickles[name] for name in texts}
-    files, text = (*data.files,), "\n".join(held)
-    return ModuleValues(texts, pickles, arguments, secrets.held, os.getpid(), files, text)
+    values = ModuleValues(texts, pickles, arguments, secrets.held, os.getpid(), (*data.files,))
+    return replace(values, held="\n".join(held), imports=(*sorted(imports),))
 
 
 def with_outside(
     values: ModuleValues, modules: Modules, statements: list[str], imports: set[str]
 ) -> ModuleValues:
-    """Add the arguments, settings and packages that some `reached_code` names."""
+    """Add the arguments and settings that some `reached_code` names, and the imported packages."""
     texts, pickles = Texts(), dict[str, bytes]()
     without_values = (it.source for it in modules.values() if it.name not in values.texts)
     late = {each.text for source in without_values for each in statements_of(source)}
@@ -297,7 +299,7 @@ def _set_values(
 
 
 def variables_of(module: Module) -> dict[str, Any]:
-    return dict(_variables(sys.modules.get(module.name), module.name))
+    return dict(_variables(sys.modules.get(module.name), module))
 
 
 def restore(module: Module, texts: Texts, variables: Mapping[str, Any]) -> None:
@@ -371,22 +373,25 @@ def texts_of(module: Module, listed: ListedNames | None = None) -> Texts:
 
 def _described(module: Module, secrets: Secrets) -> Iterator[tuple[str, Any, ValueTexts]]:
     project = module.path.parents[module.file.count("/")]
-    for name, value in _variables(sys.modules.get(module.name), module.name):
+    for name, value in _variables(sys.modules.get(module.name), module):
         yield name, value, ValueTexts(module.name, name, value, project, secrets)
 
 
-def _variables(owner: Any, module: str, prefix: str = "") -> Iterator[tuple[str, Any]]:
+def _variables(owner: Any, module: Module, prefix: str = "") -> Iterator[tuple[str, Any]]:
     """Yield those of a module and of its classes, without what the source says by itself."""
+    defined = {each.name for each in statements_of(module.source)}
     for name, value in [*getattr(owner, "__dict__", {}).items()]:
         kind, is_special = type(value), name.startswith(("__", "@")) or name in BOOKKEEPING
         is_definition = issubclass(kind, type | FunctionType) and value.__name__ == name
-        if not is_definition or is_of_script(value):
-            if not (
-                is_special or issubclass(kind, ModuleType | property | classmethod | staticmethod)
-            ):
+        if issubclass(kind, ModuleType):
+            if prefix + name in defined and is_users(value.__name__):
+                yield name, value
+        elif not is_definition or is_of_script(value):
+            if not (is_special or issubclass(kind, property | classmethod | staticmethod)):
                 yield prefix + name, value
-        elif (value.__module__, value.__qualname__) != (module, prefix + name):
-            continue
+        elif (value.__module__, value.__qualname__) != (module.name, prefix + name):
+            if prefix + name in defined and is_own(value):  # a script may have put it there
+                yield name, value
         elif kind is FunctionType:
             if value.__defaults__ or value.__kwdefaults__:
                 yield prefix + name, value

@@ -1,7 +1,7 @@
 """What a user's code takes from outside its modules: arguments, libraries' settings and packages.
 
-Only what a run's code names counts (`counted_code.reached_code`), so a flag for the plots costs no
-run. All count if the text doesn't show which it reads.
+Only the arguments and settings that a run's code names count (`counted_code.reached_code`), so a
+flag for the plots costs no run. All count if the text doesn't show which it reads.
 """
 
 import re
@@ -21,9 +21,11 @@ _PARSES = re.compile(
     r"\b(argv|from_cli|tyro\.cli|docopt|get_current_context|parse_(known_)?(intermixed_)?args)"
 )
 _READS_ALL = re.compile(
-    r"\b(vars|getattr|__dict__|argv|dest|add_subparsers|parse_known\w+)\b|add_argument\('(?!-)"
+    r"\b(vars|getattr|__dict__|argv|dest|add_subparsers|parse_known\w+|fromfile_prefix_chars)\b"
+    r"|add_argument\('(?!-)"
 )
 """It also finds parsers that take other words than flags, since any flag may precede these."""
+_DEFERS = re.compile(r"\b(def|lambda)\b|\.parse_\w*args(?!\()")
 _FLAME = re.compile(r"(^|[/\\])flame(\.exe|[/\\]__main__\.py)?$")
 """This program accepts only its own flags, such as `--resume`."""
 _KEY = r"\b(?!=)(?:(?:\.|\['(?=\w+'\]))(\w+))?"
@@ -40,7 +42,7 @@ def named_arguments(statements: Collection[str], late: Collection[str]) -> dict[
 
     late: the statements of modules that only a run imports. What others parse is among the values.
     """
-    in_run = (it for it in statements if it in late or re.search(r"\b(def|lambda)\b", it))
+    in_run = (it for it in statements if it in late or _DEFERS.search(it))
     if not any(map(_PARSES.search, in_run)):
         return None
     flag, given, text = "", defaultdict[str, list[str]](list), "\n".join(statements)

@@ -24,7 +24,7 @@ def modules(fit, utils):
 
 
 def reached(fit, utils):
-    return reached_code(modules(fit, utils), [])
+    return reached_code(it.source for it in modules(fit, utils).values())
 
 
 @pytest.mark.parametrize(
@@ -45,6 +45,7 @@ def reached(fit, utils):
         ("pass", "utils.__dict__[self.name]", "def draw(): ...", True),
         ("pass", "sys.modules[self.name]", "def draw(): ...", True),
         ("pass", "hydra.utils.instantiate(self.config)", "def draw(): ...", True),
+        ("pass", "call(self.config)", "from hydra.utils import call\ndef draw(): ...", True),
         ("pass", "utils.f()", "def f(): return globals()[name]\ndef draw(): ...", True),
         ("pass", "utils.f()", "def f(): return eval(name)\ndef draw(): ...", True),
     ],
@@ -78,6 +79,7 @@ def test_all_counts_in_the_worker_of_a_library(kernel):
         ("'--out'); p.add_argument('rate'", "utils.parse().rate", ["mu", "out", "f"]),
         ("'--out'); p.add_subparsers(", "utils.parse().func", ["mu", "out", "f"]),
         ("'--out'); p.parse_known_args(", "utils.parse()[1]", ["mu", "out", "f"]),
+        ("'--out'); P(fromfile_prefix_chars='@'", "utils.parse().mu", ["mu", "out", "f"]),
         ("'--out'", "...", None),
     ],
 )
@@ -85,21 +87,29 @@ def test_a_flag_counts_unless_it_is_known_to_be_unread(monkeypatch, declared, fi
     monkeypatch.setattr(sys, "argv", ["study.py", "--mu", "-1", "--out=a", "-f", "b"])
     parse = f"def parse(): p.add_argument('--mu'); p.add_argument({declared}); p.parse_args()"
     values = {"mu": "-1", "out": "a", "f": "b"}
-    flags = named_arguments(reached(fit, parse)[0], ())
+    flags = named_arguments(reached(fit, parse), ())
     assert flags == (named and {f"sys.argv.{it}": values[it] for it in named})
+
+
+@pytest.mark.parametrize(
+    ("value", "flags"), [("parse_args", {"sys.argv.mu": "1"}), ("parse_args()", None)]
+)
+def test_flags_count_unless_an_import_parses_them_into_a_value(monkeypatch, value, flags):
+    monkeypatch.setattr(sys, "argv", ["study.py", "--mu", "1"])
+    assert named_arguments(reached("utils.given", f"given = parser.{value}"), ()) == flags
 
 
 @pytest.mark.parametrize("words", [["bin/flame", "run", "--resume"], ["kernel.py", "-f", "1.json"]])
 def test_the_flags_of_flame_and_of_a_kernel_are_not_the_users(monkeypatch, kernel, words):
     monkeypatch.setattr(sys, "argv", words)
     kernel()("_ih = []")
-    assert named_arguments(reached("parser.parse_known_args()", "")[0], ()) == {}
+    assert named_arguments(reached("parser.parse_known_args()", ""), ()) == {}
 
 
 def test_only_packages_that_flame_does_not_require_count():
-    utils = "import tqdm, torch, yaml, json, simpy, pytest\nfrom hypothesis import given as g\n"
-    found = reached("f()", utils + "def f(): tqdm.a, torch.a, yaml.a, json.a, simpy.a, g()")
-    assert named_packages(found[1]) == ["hypothesis", "simpy"]
+    source = "import tqdm, torch, yaml, json, simpy\nfrom hypothesis import given as g\n"
+    imports = modules("...", f"{source}import_module('pytest')")["utils"].imports
+    assert named_packages(imports) == ["hypothesis", "pytest", "simpy"]
 
 
 class Config(dict):
@@ -122,7 +132,7 @@ def test_a_trackers_settings_count_by_their_names(monkeypatch, start, read, keys
     stand_in = SimpleNamespace(Config=Config, config=Config(mu=1, out="a"))
     monkeypatch.setitem(sys.modules, "wandb", stand_in)
     found = reached("utils.f()", f"import wandb\n{start}\ndef f(): {read}")
-    assert [*named_settings(*found)] == [f"wandb.config.{key}" for key in keys]
+    assert [*named_settings(found, ["wandb"])] == [f"wandb.config.{key}" for key in keys]
 
 
 METHOD = """
@@ -427,6 +437,61 @@ def test_arguments_count_that_a_runs_own_import_parses(run, monkeypatch, start):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("utils", "start"),
+    [
+        ("import importlib\ndef make(): return importlib.import_module('simpy').Environment()", ""),
+        ("make = None", "import simpy, utils\nutils.make = simpy.Environment"),
+    ],
+    ids=["by name", "held"],
+)
+def test_a_version_counts_without_an_import_statement(run, monkeypatch, utils, start):
+    Path("utils.py").write_text(utils)
+    Path("method.py").write_text(METHOD % "utils.make().now + 0.1")
+    first = run(start=start)
+    monkeypatch.setattr("flame.store.provenance.version_of", lambda package: "99")
+    with pytest.warns(match="other versions of `simpy`"):
+        assert run(start=start) != first
+
+
+@pytest.mark.slow
+def test_a_module_counts_of_which_the_script_hands_over_a_function(run):
+    Path("rates.py").write_text("def slow(): return 0.1")
+    first = run(start=(start := "import rates, utils\nutils.rate = rates.slow"))
+    assert run(start=start) == first
+    edit("rates.py", "0.1", "0.25")
+    with pytest.warns(match="other contents of `rates.py`"):
+        assert model_of(run(start=start)) != model_of(first)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("change", ["rate = fast.rate", "chosen = fast"])
+def test_a_module_or_a_namesake_that_the_script_sets_is_a_value(run, change):
+    Path("slow.py").write_text("def rate(): return 0.1")
+    Path("fast.py").write_text("def rate(): return 0.3")
+    Path("utils.py").write_text(
+        "import fast, slow\nchosen = slow\ndef rate(): return chosen.rate()"
+    )
+    first = run()
+    assert run(start="import utils") == first
+    with pytest.warns(match=f"other values of `utils.{change.split()[0]}`"):
+        second = run(start=f"import fast, utils\nutils.{change}")
+    Path("method.py").write_text(METHOD % 0.3)
+    assert model_of(first) != model_of(second) == model_of(run(runs="fresh"))
+
+
+@pytest.mark.slow
+def test_a_file_counts_that_is_put_into_a_folder_which_the_run_has_made(run):
+    read = "float(open('out/rate.txt').read()) if os.path.exists('out/rate.txt') else 0.1"
+    Path("method.py").write_text(METHOD % f"os.makedirs('out', exist_ok=True) or ({read})")
+    first = run()
+    assert run() == first
+    Path("out/rate.txt").write_text("0.3")
+    with pytest.warns(match="other contents of `out/rate.txt`"):
+        assert model_of(run()) != model_of(first)
+
+
+@pytest.mark.slow
 def test_a_version_counts_but_refuses_no_resume(run, project, flame, monkeypatch):
     Path("method.py").write_text("import simpy\n" + METHOD % "simpy.Environment().now + 0.1")
     first = run()
@@ -443,17 +508,25 @@ def test_a_version_counts_but_refuses_no_resume(run, project, flame, monkeypatch
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "read"),
-    [("TEMP", "os.environ['TEMP']"), ("rate", "open(os.path.expanduser(FILE)).read()")],
+    [
+        ("TEMP", "os.environ['TEMP']"),
+        ("rate", "open(os.path.expanduser(FILE)).read()"),
+        ("USE_PROXY", "os.environ['USE_PROXY']"),
+        ("rate", "open('.cache/rate').read()"),
+    ],
 )
 def test_a_setting_in_an_exempt_place_counts(run, monkeypatch, tmp_path_factory, name, read):
     def write(text):
         monkeypatch.setenv("TEMP", text)
+        monkeypatch.setenv("USE_PROXY", text)
+        Path(".cache/rate").write_text(text)
         (home / ".config" / "rate").write_text(text)
 
     monkeypatch.setenv("HOME", str(home := tmp_path_factory.mktemp("home")))
     monkeypatch.setenv("USERPROFILE", str(home))
     monkeypatch.delenv("XDG_CONFIG_HOME", raising=False)
     (home / ".config").mkdir()
+    Path(".cache").mkdir()
     Path("method.py").write_text("FILE = '~/.config/rate'\n" + METHOD % f"float({read})")
     write("0.1")
     first = run()

@@ -20,7 +20,7 @@ from flame.user_code.counted_code import (
     edited_definitions,
     have_one_code,
     ignored_by,
-    reached_in,
+    reached_code,
 )
 from flame.user_code.inputs.cached_inputs import named_in
 from flame.user_code.inputs.changed_inputs import InputChanges, InputsNow, homes_of
@@ -114,7 +114,7 @@ def with_named_inputs(version: KeptVersion, run: RunDir, request: RunRequest) ->
     """Add the files and variables that only the edit names or reaches, and so no record has."""
     folders, inputs = homes_of(request.code, request.runs).values(), {**version.inputs}
     whole = [code.texts for code in (run.code or Code(), request.code)]
-    for both in whole, map(reached_in, whole):
+    for both in whole, map(reached_code, whole):
         old, new = (named_in(texts, folders) for texts in both)
         inputs |= {key: digest for key, digest in new.items() if key not in old}
     return replace(version, inputs=inputs)

@@ -1,7 +1,8 @@
 """Finds the inputs that a run has without reading them, since the user's modules keep them.
 
 A cache that an earlier run has filled passes on what that run read for it. One that the script has
-filled, and a file that it holds open, are known only by the names in the modules.
+filled, and a file that it holds open, are known only by the names in the modules. A value may also
+hold a part of a module that only the script imports, whose file is then an input.
 """
 
 import os
@@ -17,10 +18,11 @@ from typing import Any
 
 import psutil
 
+from flame.user_code.code_copy import Code
 from flame.user_code.counted_code import quoted_in
 from flame.user_code.inputs.record import AWAITED, COMPILED_FORMATS, Input, is_users_file, look_at
 from flame.user_code.inputs.recorder import READ_BY
-from flame.user_code.module_search import Modules
+from flame.user_code.module_search import Modules, read_modules
 from flame.user_code.module_values import changed_by_runs
 from flame.user_code.secrets_in_source import typed_keys
 from flame.user_code.syntax_trees import nested_codes
@@ -28,10 +30,12 @@ from flame.user_code.syntax_trees import nested_codes
 _FILE = re.compile(r"[\w/.-]+\.[a-zA-Z]\w*")
 
 
-def cached_inputs(modules: Modules, attributes: Collection[str] = ()) -> Iterator[Input]:
+def cached_inputs(code: Code, attributes: Collection[str] = ()) -> Iterator[Input]:
     """attributes: those in which the plug-ins may keep something from run to run."""
-    if not modules:
+    if not (modules := code.modules):
         return
+    held = read_modules({*(code.values.imports if code.values else ())} - modules.keys())
+    yield from (look_at("read", str(it.path)) for it in held.values() if it.name not in modules)
     caches = [*_filled_caches(modules)]
     variables = {part for name, _ in changed_by_runs(modules) for part in name.split(".")[1:]}
     variables.update(attributes)
@@ -39,7 +43,7 @@ def cached_inputs(modules: Modules, attributes: Collection[str] = ()) -> Iterato
     files, watched = {str(each.path) for each in modules.values()}, set[int]()
     for each, callers in [*READ_BY.values()]:
         watched.update(map(id, callers))
-        own = [code for code in callers if code.co_filename in files]
+        own = [it for it in callers if it.co_filename in files]
         keeps = any(it.co_name in functions or variables.intersection(it.co_names) for it in own)
         if keeps or (own and each.name.endswith(".py")):  # a module runs only once
             yield each

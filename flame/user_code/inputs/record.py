@@ -228,9 +228,9 @@ def is_users_file(name: str) -> bool:
     return _is_users_folder(folder, home, os.getcwd()) and not (file[:1] == "." and folder == home)
 
 
-def is_in_config_folder(name: str) -> bool:
+def is_shared_with_libraries(name: str) -> bool:
     folder = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
-    return Path(os.path.abspath(name)).is_relative_to(folder)
+    return any(map(Path(os.path.abspath(name)).is_relative_to, (folder, os.path.abspath(".cache"))))
 
 
 @lru_cache(1 << 12)

@@ -188,7 +188,9 @@ def _replace(run: Path, record: Record) -> None:
 
 
 def _of_file(how: str, name: str, use: Use) -> Iterator[Input]:
-    if not (inputs.is_users_file(name) or (use.is_direct and inputs.is_in_config_folder(name))):
+    if not (
+        inputs.is_users_file(name) or (use.is_direct and inputs.is_shared_with_libraries(name))
+    ):
         return
     if how == "written":  # an older folder may hold inputs too
         yield from [] if os.path.isdir(name) else [Input(how, name, "", stamp_of(name))]
@@ -227,7 +229,8 @@ class Outputs(NamedTuple):
         is_folder = each.how == "probed" and each.digest in (FOLDER, MISSING)
         if is_folder and any(it.startswith(path + os.sep) for it in self.paths):
             return True
-        return not self.paths.isdisjoint([path, *map(str, Path(path).parents)])
+        folders = () if each.digest == MISSING else Path(path).parents  # the user may add it later
+        return not self.paths.isdisjoint([path, *map(str, folders)])
 
 
 def settled(found: list[Input]) -> Iterator[Input]:
