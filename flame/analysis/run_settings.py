@@ -83,7 +83,7 @@ def _is_type(name: str, runs: Sequence[Settings]) -> bool:
 
 
 def _varies(name: str, runs: Sequence[Settings]) -> bool:
-    return any(run.get(name) != runs[0].get(name) for run in runs)
+    return [run.get(name) for run in runs].count(runs[0].get(name)) < len(runs)
 
 
 def _names(runs: Iterable[Settings]) -> list[str]:

@@ -4,7 +4,6 @@ import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from copy import copy
-from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -14,7 +13,6 @@ from flame.errors import ConfigError, TelemetryError
 from flame.portal.derived_records import Record
 from flame.portal.node_records import summarize
 from flame.store.digest_aliases import SameCode
-from flame.store.reported_runs import list_run
 from flame.store.run_differences import edits_of_user
 from flame.store.rundir import RunDir
 from flame.store.tuning_winners import Winners
@@ -58,31 +56,34 @@ class OpenedRuns:
     def read(self, paths: Iterable[Path]) -> ReadRuns:
         found, same_code, winners_in = ReadRuns({}, {}), SameCode(paths := [*paths]), cache(Winners)
         for path in paths:
+            winners = None
+            with suppress(ConfigError):  # it is then listed like any other run
+                winners = winners_in(path.parent)
             try:
-                run, opened, summary = self._open(path, same_code)
-                winners = None
-                with suppress(ConfigError):  # it is then listed like any other run
-                    winners = winners_in(path.parent)
-                # These may change while the run's files stay as they are.
-                listed = list_run(run, winners, is_named=self._are_named)
-                shown = replace(opened.shown, edited=edits_of_user(run))
-                tuning = {"is_tuning": bool(winners and winners.tuned_by(run))}
-                found.runs[replace(opened, **vars(listed), shown=shown)] = summary | tuning
+                opened, summary = self._open(path, same_code, winners)
+                found.runs[opened] = summary
             except (TelemetryError, OSError) as error:
                 if path.exists():  # else it was just deleted
                     found.unreadable[path] = str(error)
         return found
 
-    def _open(self, path: Path, same_code: SameCode) -> tuple[RunDir, OpenedRun, Record]:
+    def _open(
+        self, path: Path, same_code: SameCode, winners: Winners | None
+    ) -> tuple[OpenedRun, Record]:
+        def state_of(run: RunDir) -> object:
+            """Its code and its tuning may change while a run's files stay as they are."""
+            tuning = winners and (winners.of(run), winners.has_replaced(run), winners.tuned_by(run))
+            return stamp, same_code.versions(run)[:1], edits_of_user(run), tuning
+
         stamp, kept = stamp_of(path), self._kept.get(path)
-        # A run may be killed without a trace, and a later one may give its code another digest.
-        is_ended = kept and kept[3]["verdict"][0] != "GOING"
-        if not (kept and is_ended and kept[0] == (stamp, same_code.versions(kept[1])[:1])):
+        # A run may be killed without a trace.
+        if not kept or kept[3]["verdict"][0] == "GOING" or kept[0] != state_of(kept[1]):
             verdict = self._verdict_of(path)
-            list_run(run := same_code.joined(RunDir(path)))
+            state = state_of(run := same_code.joined(RunDir(path)))
             # A copy with these settings reads the records, so that they don't stay in memory.
-            read, has_watts = copy(run), bool(run.condition.hardware or run.condition.system_model)
-            opened = open_run(read, wants_costs=self._are_named or has_watts)
-            state = stamp, same_code.versions(run)[:1]
-            kept = self._kept[path] = state, run, opened, summarize(read, verdict)
-        return kept[1:]
+            has_watts = bool(run.condition.hardware or run.condition.system_model)
+            read, is_named = copy(run), self._are_named
+            opened = open_run(read, winners, is_named=is_named, wants_costs=is_named or has_watts)
+            tuning = {"is_tuning": bool(winners and winners.tuned_by(run))}
+            kept = self._kept[path] = state, run, opened, summarize(read, verdict) | tuning
+        return kept[2:]

@@ -161,6 +161,8 @@ def baseline_digest(condition: Condition) -> str | None:
 
 
 def host_differences(one: Sequence[Host], other: Sequence[Host]) -> Iterator[str]:
+    if one == other:
+        return
     for name in dict.fromkeys(name for host in one for name in host):
         first, second = (
             " and ".join(sorted({host_kind(name, host[name]) for host in hosts if name in host}))

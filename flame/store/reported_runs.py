@@ -186,7 +186,7 @@ def _of_other_inputs[R: ListedRun](seeds: list[R]) -> Iterator[tuple[R, str]]:
     """
     *others, newest = sorted(seeds, key=lambda run: run.last_wanted)
     for run in others if newest.release >= FIRST_RECORDING else ():
-        if found := other_inputs_of_seed(run.path, newest.path):
+        if found := other_inputs_of_seed(run, newest):
             yield run, f"{OTHER_INPUTS}{found} than the newest seed"
 
 
@@ -250,7 +250,6 @@ class _Had(NamedTuple):
     names: the name behind each of these hashes; empty for a curve file.
     """
 
-    seed: int
     origin: Origin
     values: Terms | None
     readable: Terms | None
@@ -291,13 +290,13 @@ def _salt() -> bytes:
     return new
 
 
-def other_inputs_of_seed(run: Path, newest: Path) -> str:
+def other_inputs_of_seed(run: ListedRun, newest: ListedRun) -> str:
     """Describe how a seed's inputs differ from the newest seed's; empty if they don't."""
     try:
-        one, other = (_had(path, _last_change(path)) for path in (run, newest))
+        one, other = (_had(each.path, _last_change(each.path)) for each in (run, newest))
     except TelemetryError:  # whatever shows a damaged run says so
         return ""
-    seeds = one.seed, other.seed
+    seeds = run.seed, newest.seed
     both = {it: (one.read[it], other.read[it]) for it in {*one.read} & {*other.read} - {SALT}}
     changed = {
         it for it, (a, b) in both.items() if a and b and a.strip(IS_SEED) != b.strip(IS_SEED)
@@ -352,7 +351,7 @@ def _had(path: Path, _stamp: str) -> _Had:
         read, names = published_inputs(run), {_key(name): name for name in _inputs_of(run)}
     origin = replace(kept_origin(run), modules=None)  # the seeds of an arm have one code
     digests = values_digest(run), values_digest(run, OF_READABLE)
-    return _Had(run.condition.seed, origin, *digests, read, names)
+    return _Had(origin, *digests, read, names)
 
 
 def _salts_of(runs: Iterable[ListedRun]) -> set[str]:

@@ -20,7 +20,7 @@ from flame.config.files.sweeps import Point, describe_point
 from flame.config.files.tuning_grids import COST_COLUMNS, Tune
 from flame.core.metric_direction import SERVER_SCORE, SERVER_VALIDATION
 from flame.errors import ConfigError
-from flame.store.run_differences import compare_shown
+from flame.store.run_differences import other_inputs
 from flame.store.tuning_winners import Winner
 
 Seeds = Sequence[OpenedRun]
@@ -64,7 +64,7 @@ def with_equal_inputs(arms: list[Seeds]) -> list[list[Seeds]]:
     """Part arms whose data were changed between their runs, which no setting shows."""
 
     def agree(*some: Seeds) -> bool:
-        return not compare_shown(run.shown for arm in some for run in arm).inputs
+        return not other_inputs([run.shown for arm in some for run in arm]).inputs
 
     if agree(*arms):
         return [arms]
