@@ -8,6 +8,7 @@ from flame.config.experiment_arguments import arguments_of, condition_at
 from flame.config.experiments import load
 from flame.config.layers import Patch
 from flame.examples.algorithms.fedbabu import FedBabu
+from tests.methods.personal_loops import Own, OwnPersonal
 
 USUAL = {"stop": {"rounds": 1}, "eval": {"held_out": 0.2, "unseen": 1}}
 UNSEEN = {"fine_tune": {"who": "unseen"}}
@@ -61,14 +62,6 @@ def test_a_shared_who_leaves_a_baseline_its_own_fine_tuning(shared):
     assert shared("fedper", UNSEEN) == {"who": "unseen"}
     assert shared("fedbabu", {}, own=UNSEEN) == {"epochs": 5, "who": "unseen"}
     assert shared("fedbabu", UNSEEN, own={"method": "fedprox"}) == {"who": "unseen"}
-
-
-class Own(flame.Algorithm):
-    pass
-
-
-class OwnPersonal(flame.Algorithm):
-    personal = True
 
 
 class Heir(FedBabu):

@@ -23,6 +23,14 @@ CENTRES = np.random.default_rng(9).normal(size=(6, 8))
 LOCAL = {"lr": LR, "epochs": STEPS, "batch_size": "full"}
 
 
+class Own(flame.Algorithm):
+    pass
+
+
+class OwnPersonal(flame.Algorithm):
+    personal = True
+
+
 def data(client, is_test=False):
     y = np.resize(CLASSES[client], 12 + client if is_test else SIZES[client])
     noise = np.random.default_rng([client, is_test]).normal(size=(len(y), 8))

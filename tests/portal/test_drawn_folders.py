@@ -20,6 +20,7 @@ from flame.portal import html_export, server
 from flame.store.rundir import RunDir
 from flame.telemetry.checksums import forget_checksums
 from tests.portal.browsing import needs_chromium
+from tests.portal.failing import Failing
 from tests.portal.served import serving
 from tests.results.forecasting import Declared
 from tests.waiting import EVENT_S
@@ -34,13 +35,6 @@ class Diverging(flame.Algorithm):
         super().combine(server, replies)
         for name in server.weights if server.version == 2 else ():
             server.weights[name].fill_(3e38)
-
-
-class Failing(flame.Algorithm):
-    def send(self, server, client):
-        if server.version == 3:
-            raise ValueError("no such plan")
-        return flame.Message(server.weights)
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ from flame.analysis.tables.paper_table import number_text
 from flame.cli import app
 from flame.portal.alerts import Alerts
 from tests.portal.asking import compared
-from tests.portal.test_drawn_folders import Failing
+from tests.portal.failing import Failing
 from tests.results.forecasting import Declared
 
 

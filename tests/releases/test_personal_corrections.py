@@ -3,8 +3,7 @@
 import pytest
 
 from flame.store.rundir import RunDir
-from tests.config.test_baseline_tuning import Own, OwnPersonal
-from tests.methods.personal_loops import LOCAL, Sites, simulate
+from tests.methods.personal_loops import LOCAL, Own, OwnPersonal, Sites, simulate
 from tests.releases.rewritten import of_release
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:`torch.jit.script` is not")]

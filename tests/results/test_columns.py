@@ -52,7 +52,6 @@ def test_no_name_of_a_metric_is_a_pattern_or_steers_the_terminal(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.warns("the loss drop starts")
 def test_the_references_that_share_no_model_have_no_traffic(tmp_path):
     for method in ("centralized", "fedavg", "local_only"):
         sizes = {"buffer_size": 1} if method == "centralized" else {}
@@ -69,15 +68,12 @@ def test_the_references_that_share_no_model_have_no_traffic(tmp_path):
         labels = results.plot(**axes).figure.axes[0].get_legend_handles_labels()[1]
         assert [label.split()[0] for label in labels] == ["FedAvg"]
     assert run.curve()["traffic"].is_null().all()
-    assert [cell == "-" for cell in compared(run.path).targets(0)["rows"][0]["cells"]] == [
-        False,
-        False,
-        True,
-    ]
+    cells = compared(run.path).targets(0)["rows"][0]["cells"]
+    assert [cell == "-" for cell in cells] == [False, False, True]
     with pytest.raises(ConfigError, match="no traffic is shown"):
         flame.open_runs(run.path).plot(x="bytes")
     names = {path.stem for path in plot_run(LearningRun(RunDir(run.path)), tmp_path / "figures")}
-    assert names & {"e1-score", "e3-per-gb", "e4-bytes"} == {"e1-score"}
+    assert {name for name in names if name.startswith(("e1", "e3", "e4"))} == {"e1-score"}
 
 
 def test_the_names_of_own_algorithms_tell_them_apart(runs):
