@@ -214,8 +214,8 @@ def notes_on_code(runs: Sequence[Shown], today: FlameCode | None = None) -> Iter
         yield f"{len(touched)} of {len(runs)} runs {said}; their experiment makes them again"
     if files := sorted({file for run in runs for file in run.edited} - _current_files(runs)):
         yield (
-            f"the code in `{'`, `'.join(files)}` was edited after its runs; `flame run --resume`"
-            " makes new ones, and `flame diff` shows whether they differ"
+            f"the code in `{'`, `'.join(files)}` was edited after its runs; repeat their"
+            " experiment (`flame run` with `--resume`) to make new ones or to keep these"
         )
 
 
