@@ -210,7 +210,7 @@ class Simulation:
         self._step(SERVER, Started())
 
     def resume(self, state: SimulationState) -> None:
-        """Continue from a stored state, whose server and clients the simulation must have."""
+        """Restore the clock and the events of a stored state. Its roles must be in use already."""
         self._heap, self._soon, self._cancelled = state.heap, state.soon, state.cancelled
         self._serial, self._now = state.serial, state.now
         self._started = perf_counter() - state.elapsed_s

@@ -30,7 +30,7 @@ _OF_DATA = ("train", "test", "validation", "clients", "client_train", "client_te
 
 
 class WouldWrite(BaseException):
-    """Its text is the file. No `except Exception` of the user's catches it."""
+    """Stops the user's code before it writes the named file. `except Exception` misses it."""
 
 
 class WouldOverwrite(ConfigError):
