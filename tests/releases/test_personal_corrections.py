@@ -2,6 +2,7 @@
 
 import pytest
 
+import flame
 from flame.store.rundir import RunDir
 from tests.methods.personal_loops import LOCAL, Own, OwnPersonal, Sites, simulate
 from tests.releases.rewritten import of_release
@@ -41,3 +42,15 @@ def test_which_runs_get_a_note(tmp_path, monkeypatch, baseline, settings, rules)
     run = simulate(baseline, **settings, stop={"rounds": 1})
     assert not RunDir(run.path).corrections
     assert RunDir(of_release(run, "0.15.0", ["checked_by"])).corrections == rules
+
+
+def test_a_corrected_row_is_marked_beside_a_new_one(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    old = of_release(simulate("fedper", stop={"rounds": 1}), "0.15.0", ["checked_by"])
+    assert "code" not in flame.open_runs(old).table().frame
+    new = simulate("fedper", stop={"rounds": 2}).path
+    results = flame.open_runs([old, new])
+    assert results.table().frame["code"].to_list() == ["earlier code", None]
+    with pytest.warns(UserWarning, match="since corrected"):
+        labels = results.plot().figure.axes[0].get_legend_handles_labels()[1]
+    assert ["earlier code" in label for label in labels] == [True, False]
