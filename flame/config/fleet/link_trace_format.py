@@ -143,7 +143,9 @@ def questions(table: Points, given: TraceFormat) -> Iterator[TraceDoubt]:
     prose = f"{table.prose} {of_time} {'' if has_header else of_rate}"
     if not given.time_unit:
         if start_s > LATEST_START_S:
-            yield TraceDoubt("its first time is too late for seconds", "time_unit", FINER)
+            yield TraceDoubt(
+                "its first time is too late for seconds since 1970", "time_unit", FINER
+            )
         elif len(_named(SECONDS, of_time)) != 1 and (units := _others(SECONDS, prose)):
             yield TraceDoubt(f"its text has the unit `{units[0]}`", "time_unit", ["s", *units])
     if not given.rate_unit:
