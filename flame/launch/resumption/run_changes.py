@@ -94,8 +94,8 @@ def change_since(
         packages = other_packages(before, now)
         found += filter(None, [packages, f"no record of {named(unknown)}" if unknown else ""])
         reasons = [f"had {' and '.join(found + values)}"] if found or values else []
-        remedy = f"; {IF_HARMLESS}" if values and not code else ""  # an edit would still count
-        why = " and ".join([*reasons, *new.values()]) + remedy
+        may_ignore = values and (of_script or not code)  # an edit would still count
+        why = " and ".join([*reasons, *new.values()]) + (f"; {IF_HARMLESS}" if may_ignore else "")
         states = code, changed, read.digests, packages, unknown, [*new]
         is_noted = had is versions[-1] and not why and (is_copy or before.sources == now.sources)
         today = KeptVersion(now, {**had.inputs, **read.digests}, [*had.doubts, *new])
