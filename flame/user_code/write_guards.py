@@ -30,7 +30,12 @@ _OF_DATA = ("train", "test", "validation", "clients", "client_train", "client_te
 
 
 class WouldWrite(BaseException):
-    """Stops the user's code before it writes the named file. `except Exception` misses it."""
+    """Stops the user's code before it writes the named file. `except Exception` misses it.
+
+    vector: the bytes of the trainable weights, if it stops a task that has just loaded them.
+    """
+
+    vector = 0
 
 
 class WouldOverwrite(ConfigError):

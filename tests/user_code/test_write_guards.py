@@ -15,6 +15,7 @@ import torch
 
 import flame as library
 from flame.errors import ConfigError
+from flame.launch.preflight.estimates.measurements import measure
 from flame.launch.preflight.trial import runner
 from flame.system.warning import heard_by
 from tests.user_code.conftest import edit, forget_modules, script
@@ -442,6 +443,13 @@ def test_a_run_is_kept_by_its_data_without_the_model(monkeypatch, kind):
         assert path() != first
     assert [text for text in said if "data can't be checked" in text] == []
     assert any("it had other data" in text for text in said)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("task", "is_known"), [("Predictions", True), ("FirstWeights", False)])
+def test_the_memory_of_a_run_is_known_unless_its_model_is_stopped(task, is_known):
+    facts = measure(library.Condition(**SETTINGS | {"task": f"saving:{task}"}), library.World())
+    assert (bool(facts.skipped), bool(facts.vector)) == (True, is_known)
 
 
 @pytest.mark.slow

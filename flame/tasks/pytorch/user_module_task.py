@@ -8,6 +8,7 @@ from functools import cached_property, partial
 import numpy as np
 import torch
 from torch import Tensor, nn
+from torch.nn.parameter import is_lazy
 
 from flame.core.rng import derive
 from flame.errors import ConfigError
@@ -32,6 +33,7 @@ from flame.tasks.pytorch.user_calls import UserTask
 from flame.tasks.task import TRIED, UNASKED, Rows, Setting
 from flame.tasks.tensor_reuse_check import were_seen
 from flame.tensors.result_digests import mark_of
+from flame.user_code.write_guards import WouldWrite
 
 WITH_VALIDATION = "-validation"
 """Ends a digest of contents that covers the task's `validation`, which releases didn't read."""
@@ -111,7 +113,12 @@ class OpenModule(CapturingTask):
             remove_kernels(self._trial.model.module)
             for layer in _may_get_kernels(self._trial.model.module, setting):
                 keep_kernel_from_copies(layer)  # now, since the trial holds on to its `vars`
-            score = self._trial.run()
+            try:
+                score = self._trial.run()
+            except WouldWrite as stop:
+                weights = (it for it in self._trial.model.module.parameters() if not is_lazy(it))
+                stop.vector = sum(it.nbytes for it in weights if it.requires_grad)
+                raise
             self.stacks = self._trial.stacks()
         return score
 

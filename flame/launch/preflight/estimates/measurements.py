@@ -24,7 +24,7 @@ from flame.runtime.compute.task_setting import device_for
 from flame.store.files.counted_work import read_work
 from flame.store.files.cpu_time import cpu_seconds
 from flame.store.rundir import RunDir
-from flame.system.cores_and_memory import available_memory, cores, usable_cores
+from flame.system.cores_and_memory import available_memory, cores, peak_memory, usable_cores
 from flame.system.machine import DRIVER
 from flame.system.tracebacks import debugger_has_quit
 from flame.tasks import gradient_cache
@@ -122,7 +122,8 @@ def measure(
             if not prepared.open_sparingly():
                 why = f"the task would write `{prepared.spared}`"
                 skipped = f"model, data and algorithm weren't checked, since {why}"
-                return LearnerFacts(skipped=skipped, has_estimates=False)
+                loaded = LearnerFacts(vector=prepared.spared_vector, cached=peak_memory())
+                return replace(loaded, skipped=skipped, has_estimates=False)
             forks = can_fork(prepared.condition, prepared.learner)
             measured = replace(_opened(prepared.learner), forks=forks)
             if done is not None:
