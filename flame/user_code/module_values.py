@@ -390,13 +390,20 @@ def _variables(owner: Any, module: Module, prefix: str = "") -> Iterator[tuple[s
             if not (is_special or issubclass(kind, property | classmethod | staticmethod)):
                 yield prefix + name, value
         elif (value.__module__, value.__qualname__) != (module.name, prefix + name):
-            if prefix + name in defined and is_own(value):  # a script may have put it there
-                yield name, value
+            if is_own(value) and (prefix + name in defined or not _is_imported(value, module)):
+                yield prefix + name, value  # a script may have put it there
         elif kind is FunctionType:
             if value.__defaults__ or value.__kwdefaults__:
                 yield prefix + name, value
         elif not issubclass(value, Enum):
             yield from _variables(value, module, f"{prefix}{name}.")
+
+
+def _is_imported(definition: Any, module: Module) -> bool:
+    """Whether it is of this module, or one that this module imports has it."""
+    homes = (getattr(sys.modules.get(name), "__dict__", {}) for name in module.imports)
+    is_there = any(home.get(definition.__name__) is definition for home in homes)
+    return is_there or definition.__module__ in {module.name, *module.imports}
 
 
 def _can_import(name: str, arguments: Sequence[str] | None) -> bool:

@@ -12,9 +12,14 @@ import pytest
 import flame as library
 from flame.cli import consoles
 from flame.store.rundir import RunDir
-from flame.user_code.counted_code import reached_code, unused_functions
+from flame.user_code.counted_code import reached_code, read_by_import, unused_functions
 from flame.user_code.module_search import Module
-from flame.user_code.outside_values import named_arguments, named_packages, named_settings
+from flame.user_code.outside_values import (
+    named_arguments,
+    named_packages,
+    named_settings,
+    version_of,
+)
 from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of, script
 
 
@@ -88,7 +93,60 @@ def test_a_flag_counts_unless_it_is_known_to_be_unread(monkeypatch, declared, fi
     parse = f"def parse(): p.add_argument('--mu'); p.add_argument({declared}); p.parse_args()"
     values = {"mu": "-1", "out": "a", "f": "b"}
     flags = named_arguments(reached(fit, parse), ())
+    (flags or {}).pop("sys.argv.<order>", None)
     assert flags == (named and {f"sys.argv.{it}": values[it] for it in named})
+
+
+@pytest.mark.parametrize(
+    ("declared", "counts"),
+    [
+        ("'--b'", False),
+        ("'--b', dest='a'", True),
+        ("'--b', action=Preset); argparse.Action(", True),
+        ("'--c', '--b'", True),
+    ],
+)
+def test_the_order_of_flags_counts_if_one_may_override_another(monkeypatch, declared, counts):
+    def flags(*words):
+        monkeypatch.setattr(sys, "argv", ["study.py", *words])
+        return named_arguments(reached("vars(utils.parse())", parse), ())
+
+    parse = f"def parse(): p.add_argument('--a'); p.add_argument({declared}); p.parse_args()"
+    assert (flags("--a=1", "--b=2") != flags("--b=2", "--a=1")) == counts
+
+
+@pytest.mark.parametrize(
+    ("source", "counts"),
+    [
+        ("if os.getenv('MU'):\n def f(): ...", True),
+        ("if 'MU' not in os.environ: from a import f", True),
+        ("def wants(): return os.environ.get('MU', '')\nif wants(): import a as b", True),
+        ("class Mine(flame.Algorithm):\n _mu: float = float(os.environ['MU'])", True),
+        ("@scaled(os.getenv('MU'))\ndef f(): ...", True),
+        ("torch.backends.mkldnn.enabled = os.getenv('MU')", True),
+        ("MU = os.getenv('MU')\nclass Settings:\n mu = os.getenv('MU')", False),
+        ("def f(): return os.getenv('MU')", False),
+        ("os.environ['MU'] = '1'", False),
+        ("if __name__ == '__main__': print(os.getenv('MU'))", False),
+    ],
+)
+def test_a_variable_of_an_import_counts_unless_a_value_shows_it(source, counts):
+    assert read_by_import(source.encode()) == ({"MU"} if counts else set())
+
+
+@pytest.mark.parametrize(("is_local", "versions"), [(True, 2), (False, 1)])
+def test_a_package_from_a_folder_counts_by_its_sources(monkeypatch, tmp_path, is_local, versions):
+    def version(digest):
+        (info / "RECORD").write_text(f"lab.py,sha256={digest},1\n")
+        return version_of.__wrapped__("lab")
+
+    (info := tmp_path / "lab-0.1.dist-info").mkdir()
+    (tmp_path / "lab.py").touch()
+    (info / "METADATA").write_text("Name: lab\nVersion: 0.1\n")
+    if is_local:
+        (info / "direct_url.json").write_text('{"url": "file:///lab", "dir_info": {}}')
+    monkeypatch.syspath_prepend(tmp_path)
+    assert len({version("a"), version("b"), version("a")}) == versions
 
 
 @pytest.mark.parametrize(
@@ -478,6 +536,29 @@ def test_a_module_or_a_namesake_that_the_script_sets_is_a_value(run, change):
         second = run(start=f"import fast, utils\nutils.{change}")
     Path("method.py").write_text(METHOD % 0.3)
     assert model_of(first) != model_of(second) == model_of(run(runs="fresh"))
+
+
+@pytest.mark.slow
+def test_an_imported_function_that_the_script_replaces_is_a_value(run):
+    Path("slow.py").write_text("def rate(): return 0.1")
+    Path("fast.py").write_text("def rate(): return 0.3")
+    Path("utils.py").write_text("from slow import rate")
+    first = run(start="import utils")
+    with pytest.warns(match="other values of `utils.rate`"):
+        second = run(start="import fast, utils\nutils.rate = fast.rate")
+    Path("method.py").write_text(METHOD % 0.3)
+    assert model_of(first) != model_of(second) == model_of(run(runs="fresh"))
+
+
+@pytest.mark.slow
+def test_a_variable_counts_by_which_the_scripts_import_chooses_a_function(run, monkeypatch):
+    functions = "if os.getenv('FAST'):\n def rate(): return 0.3\nelse:\n def rate(): return 0.1"
+    Path("utils.py").write_text(f"import os\n{functions}")
+    first = run(start=(start := "import method"))
+    assert run(start=start) == first
+    monkeypatch.setenv("FAST", "1")
+    with pytest.warns(match=r"other contents of `\$FAST`"):
+        assert model_of(run(start=start)) != model_of(first)
 
 
 @pytest.mark.slow
