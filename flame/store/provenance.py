@@ -7,6 +7,7 @@ A run has this in `origin.json`. For runs of version 0.3 and before it is read f
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 import orjson
 from pydantic import TypeAdapter
@@ -79,6 +80,10 @@ class Origin(DataDigests):
     sources: Mapping[str, str] = field(default_factory=dict)
     counted: Mapping[str, str] = field(default_factory=dict)
     packages: Mapping[str, str] = field(default_factory=dict)
+
+    def __setstate__(self, state: list[Any]) -> None:
+        """A pickle of an earlier release lacks the last fields."""
+        Origin.__init__(self, *state)
 
     def write(self, run: Path) -> None:
         write_durably(run / NAME, orjson.dumps(self, option=orjson.OPT_INDENT_2))

@@ -1,5 +1,6 @@
 """A table notes rows that are twins, and rows that have met other clients than their reference."""
 
+import pickle
 from time import perf_counter
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 import flame
 from flame.analysis.saved_curves import curve_text
 from flame.policies.aggregate import AggregateRule, Mean
+from flame.store.provenance import Origin
 from flame.store.rundir import RunDir
 from tests.policies.uneven import UNEVEN
 
@@ -101,6 +103,12 @@ def test_other_random_cohorts_are_noted_under_versus(shared, other, is_noted, tm
         found = notes(source, COHORTS, versus="fedavg")
         assert [note.startswith(other["baseline"]) for note in found] == [True] * is_noted
     assert not notes(runs, COHORTS)
+
+
+def test_an_origin_that_was_pickled_before_its_last_fields_has_their_defaults():
+    whole, loaded = Origin(data="a", frozen="b"), object.__new__(Origin)
+    loaded.__setstate__(whole.__getstate__()[:-3])
+    assert loaded == whole == pickle.loads(pickle.dumps(whole))
 
 
 def test_results_that_were_pickled_before_the_setting_existed_still_give_a_table(tmp_path):

@@ -140,7 +140,6 @@ class LiveBars:
 
     def show(self, run: object, bar: Any) -> None:
         """Add or replace the bar of a run. None removes it."""
-
         with self._lock:
             self._bars = {key: each for key, each in (self._bars | {run: bar}).items() if each}
             self._region = self._region or Region(
@@ -171,7 +170,6 @@ class Live(Screen):
         self._show()
 
     def _remark(self, text: str, style: str) -> None:
-
         about = f" ({self.subject})" if self.subject and self.state.at.cycle else ""
         self._console.print(Text(text + about, style))
 
@@ -200,12 +198,10 @@ class Live(Screen):
             self._bars.show(self, self._heading() + "\n" + self._text())
 
     def _heading(self) -> Any:
-
         world = ", real" if self.title and self.state.world == "real" else ""
         return Text.assemble(((self.title or self.state.name) + world, "bold"))
 
     def _text(self) -> Any:
-
         share = self.state.share(self._rules) or 0.0
         ascii_only = self._console.options.ascii_only
         full, empty = ("#", "-") if ascii_only else ("━", "╌")

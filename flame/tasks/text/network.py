@@ -221,7 +221,7 @@ class Network:
         return Packed(encoder, STACKS[self._pretrained.kind], first_only, by_row)
 
     @cached_property
-    def _whole(self) -> nn.Module:
+    def _whole_encoder(self) -> nn.Module:
         encoder = self._pretrained.encoder(self._seed)
         if len(self._texts):
             self._pretrained.try_on(encoder, *self._texts)
@@ -245,7 +245,7 @@ class Network:
 
     def _lower(self) -> nn.Module:
         if self.stage == "pooled":
-            return self._whole
+            return self._whole_encoder
         if not self._inside:
             return self._layers(0, self.cut)
         lower, last = self._layers(0, (self.cut or 0) + 1), self._layer(self.cut)
@@ -257,7 +257,7 @@ class Network:
         """The encoder with layers start to stop only, sharing the weights; from layer 1 on it takes
         activations for embeddings.
         """
-        encoder = self._whole
+        encoder = self._whole_encoder
         if start is None or (start, stop) == (0, None):
             return encoder
         stack = STACKS[self._pretrained.kind]

@@ -44,6 +44,12 @@ def test_a_network_cut_between_layers_gives_the_same_bits(tiny, kind, last_layer
     assert torch.equal(got, expected)
 
 
+def test_a_network_that_was_saved_before_it_loaded_its_encoder_computes(tiny):
+    network, saved = (Network(Pretrained(tiny("bert")), trainable("head"), 4) for _ in range(2))
+    vars(saved)["_whole"] = None  # as in a pickle of 0.15
+    assert np.array_equal(saved.below(*rows()), network.below(*rows()))
+
+
 def test_a_head_uses_the_pooled_features_of_the_whole_network(tiny):
     pretrained, (ids, mask) = Pretrained(tiny("bert")), rows()
     network = Network(pretrained, trainable("head"), 4)
