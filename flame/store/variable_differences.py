@@ -161,10 +161,10 @@ def _described(texts: TextsByName) -> str | None:
 
 # ---- The digest that stands for the values of a run's modules in its curve file.
 #
-# It leaves out secrets and ignored values. One run can't show which values follow the seed: with
-# the seed 1, `EPOCHS = 1` seems to. So the digest is the XOR of a term for each value, and is
-# followed by the terms of those that have the seed. What has the seed in both of two runs is then
-# taken out. One more key stands for the names of all values.
+# It leaves out secrets, ignored values and `definitions`. One run can't show which values follow
+# the seed: with the seed 1, `EPOCHS = 1` seems to. So the digest is the XOR of a term for each
+# value, and is followed by the terms of those that have the seed. What has the seed in both of two
+# runs is then taken out. One more key stands for the names of all values.
 
 
 KEY, OF_READABLE = "values_digest", "readable_values_digest"
@@ -179,9 +179,9 @@ def values_digest(run: RunDir, key: str = KEY) -> Terms | None:
     """
     if isinstance(run, CurveFile) and run.has(key):
         return run.part(key, TypeAdapter[Terms | None](Terms | None))
-    if not (values := kept_origin(run).values):
+    values = kept_origin(run).values or {}
+    if not (texts := {it: ValueText.parse(values[it]) for it in sorted(values) if it[-1] != ">"}):
         return None
-    texts = {name: ValueText.parse(values[name]) for name in sorted(values)}
     texts = {name: text for name, text in texts.items() if _counts(name, text)}
     texts = {name: text for name, text in texts.items() if key == KEY or text.is_short}
     # With this in each term, nobody can guess one value by itself.

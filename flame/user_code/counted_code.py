@@ -29,9 +29,6 @@ _COMPUTES_NAMES = re.compile(
     r"|\b(Fire|hydra\.utils|instantiate|get_method|__globals__|f_globals)\b"
 )
 _LITERALS = (ast.Constant, ast.Tuple, ast.List, ast.Dict, ast.UnaryOp, ast.unaryop, ast.Load)
-_VARIABLE = re.compile(
-    r"(?:getenv\(|environ\.get\(|environ\[)'(\w+)'|'(\w+)' (?:not )?in [\w.]*environ"
-)
 WORD = re.compile(r"\w+")
 
 
@@ -102,6 +99,15 @@ def ignored_by(modules: Modules) -> set[str]:
 def functions_of(module: Module) -> set[str]:
     """Return the whole names of its plain functions."""
     return {f"{module.name}.{it.name}" for it in statements_of(module.source) if it.is_function}
+
+
+@lru_cache(4096)
+def numbered_name(name: str, line: int, source: bytes) -> str:
+    """Of two `def`s with one name, a number tells which it is. Their lines move with each edit."""
+    tops = (it.node for it in statements_of(source) if it.name in ("", name.partition(".")[0]))
+    nodes = (node for top in tops for node in ast.walk(top) if type(node) is ast.FunctionDef)
+    ends = sorted(node.end_lineno or 0 for node in nodes if node.name == name.rpartition(".")[2])
+    return f"{name} {sum(end < line for end in ends[:-1])}"
 
 
 def unused_functions(modules: Modules, settings: str) -> list[str]:
@@ -179,31 +185,6 @@ def _is_out_of_reach(statement: str) -> bool:
     return statement.startswith("import ") or (
         statement.startswith("from ") and " as " not in statement
     )
-
-
-@lru_cache(1024)
-def read_by_import(source: bytes) -> set[str]:
-    """Return the environment variables that an import may read, unless a value shows them."""
-    its = [each for each in statements_of(source) if not _is_out_of_reach(each.text)]
-    text = "\n".join(part for each in its for part in _without_values(each.node))
-    called = (each.text for each in its if each.is_function and f"{each.name}(" in text)
-    return {"".join(groups) for groups in _VARIABLE.findall("\n".join([text, *called]))}
-
-
-def _without_values(node: ast.AST, has_values: bool = True) -> Iterator[str]:
-    """Yield what an import computes. A base class may keep what its subclass assigns elsewhere."""
-    match node:
-        case ast.Assign([ast.Name()]) | ast.AnnAssign(ast.Name()) if has_values:
-            pass
-        case ast.FunctionDef(decorator_list=decorators):
-            yield from map(ast.unparse, decorators)
-        case ast.Assign():
-            yield ast.unparse(node.value)
-        case ast.expr():
-            yield ast.unparse(node)
-        case _:
-            for child in ast.iter_child_nodes(node):
-                yield from _without_values(child, has_values and not getattr(node, "bases", None))
 
 
 def quoted_in(source: str | bytes) -> Iterator[str]:

@@ -32,8 +32,9 @@ from flame.system.warning import warn_user
 from flame.user_code.counted_code import statements_of, text_of
 from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart, not_written_out
 from flame.user_code.data_store import MissingData, MissingFile
+from flame.user_code.definitions import definitions_of
 from flame.user_code.digest_exclusions import is_tool
-from flame.user_code.module_search import Module, Modules, is_own, is_users
+from flame.user_code.module_search import Module, Modules, is_own
 from flame.user_code.outside_values import (
     named_arguments,
     named_packages,
@@ -56,6 +57,7 @@ from flame.user_code.value_texts import (
 Texts = dict[str, str]
 OUTSIDE = ""
 _ABSENT = object()
+_NO_VALUES = ModuleType, property, classmethod, staticmethod
 _FILLED = WeakKeyDictionary[ModuleType, dict[str, tuple[str | None, str | None]]]()
 """For each value that runs have changed, its text before and after them; None if it had none."""
 _SET_HERE: dict[str, bool] = {}
@@ -152,7 +154,7 @@ def values_now(modules: Modules) -> ModuleValues:
             held.append(text_of(described.met, f"{name}.{variable}"))
             if issubclass(type(value), ArgumentParser | Namespace):
                 arguments = [*secrets.without_secrets(sys.argv[1:])]
-            if described.can_travel:
+            if described.can_travel and not variable.endswith(">"):
                 first = first_names.setdefault(id(value), f"{name}.{variable}")
                 with suppress(Exception):  # then it is only compared
                     pickles[name][variable] = _pickle(
@@ -362,7 +364,8 @@ def named(names: list[str]) -> str:
 def changed_names(before: Texts, now: Texts) -> list[str]:
     """Name the values that a module no longer has."""
     names = filter(before.__contains__, shared_names(before, now))
-    return [name for name in names if _lacks(before[name], now.get(name))]
+    needed = (name for name in names if name[-1] != ">" or name.endswith("<place>"))
+    return [name for name in needed if _lacks(before[name], now.get(name))]
 
 
 def texts_of(module: Module, listed: ListedNames | None = None) -> Texts:
@@ -373,7 +376,8 @@ def texts_of(module: Module, listed: ListedNames | None = None) -> Texts:
 
 def _described(module: Module, secrets: Secrets) -> Iterator[tuple[str, Any, ValueTexts]]:
     project = module.path.parents[module.file.count("/")]
-    for name, value in _variables(sys.modules.get(module.name), module):
+    owner = sys.modules.get(module.name)
+    for name, value in (*_variables(owner, module), *definitions_of(owner, module)):
         yield name, value, ValueTexts(module.name, name, value, project, secrets)
 
 
@@ -383,27 +387,17 @@ def _variables(owner: Any, module: Module, prefix: str = "") -> Iterator[tuple[s
     for name, value in [*getattr(owner, "__dict__", {}).items()]:
         kind, is_special = type(value), name.startswith(("__", "@")) or name in BOOKKEEPING
         is_definition = issubclass(kind, type | FunctionType) and value.__name__ == name
-        if issubclass(kind, ModuleType):
-            if prefix + name in defined and is_users(value.__name__):
-                yield name, value
-        elif not is_definition or is_of_script(value):
-            if not (is_special or issubclass(kind, property | classmethod | staticmethod)):
+        if not is_definition or is_of_script(value):
+            if not (is_special or issubclass(kind, _NO_VALUES)):
                 yield prefix + name, value
         elif (value.__module__, value.__qualname__) != (module.name, prefix + name):
-            if is_own(value) and (prefix + name in defined or not _is_imported(value, module)):
-                yield prefix + name, value  # a script may have put it there
+            if prefix + name in defined and is_own(value):  # a script may have put it there
+                yield name, value
         elif kind is FunctionType:
             if value.__defaults__ or value.__kwdefaults__:
                 yield prefix + name, value
         elif not issubclass(value, Enum):
             yield from _variables(value, module, f"{prefix}{name}.")
-
-
-def _is_imported(definition: Any, module: Module) -> bool:
-    """Whether it is of this module, or one that this module imports has it."""
-    homes = (getattr(sys.modules.get(name), "__dict__", {}) for name in module.imports)
-    is_there = any(home.get(definition.__name__) is definition for home in homes)
-    return is_there or definition.__module__ in {module.name, *module.imports}
 
 
 def _can_import(name: str, arguments: Sequence[str] | None) -> bool:

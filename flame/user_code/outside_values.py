@@ -21,11 +21,11 @@ _PARSES = re.compile(
     r"\b(argv|from_cli|tyro\.cli|docopt|get_current_context|parse_(known_)?(intermixed_)?args)"
 )
 _READS_ALL = re.compile(
-    r"\b(vars|getattr|__dict__|argv|add_subparsers|parse_known\w+|fromfile_prefix_chars)\b"
+    r"\b(vars|getattr|__dict__|argv|dest|add_subparsers|parse_known\w+|fromfile_prefix_chars)\b"
     r"|add_argument\('(?!-)"
 )
 """It also finds parsers that take other words than flags, since any flag may precede these."""
-_SETS_OTHERS = re.compile(r"\b(dest|Action)\b")
+_SETS_OTHERS = r".*\b(dest=|action=(?!'))"
 _DEFERS = re.compile(r"\b(def|lambda)\b|\.parse_\w*args(?!\()")
 _FLAME = re.compile(r"(^|[/\\])flame(\.exe|[/\\]__main__\.py)?$")
 """This program accepts only its own flags, such as `--resume`."""
@@ -54,20 +54,17 @@ def named_arguments(statements: Collection[str], late: Collection[str]) -> dict[
     if "_ih" in vars(sys.modules["__main__"]):  # it names the file of a notebook's kernel
         given.pop("-f", None)
 
-    def is_declared(flag: str) -> bool:
-        """Only a flag that the code declares by itself is known to set its key and no other."""
-        found = re.search(rf"add_argument\('{re.escape(flag)}'(?!, ['*]|.*\*\*)", text)
-        return bool(found and flag.startswith("--") and not _SETS_OTHERS.search(text))
-
     def counts(flag: str, key: str) -> bool:
+        """Only a flag that the code declares by itself is known to be unread."""
+        is_declared = re.search(rf"add_argument\('{re.escape(flag)}'(?!, ['*]|.*\*\*)", text)
         is_named = re.search(rf"(?<!'--)\b{re.escape(key)}\b", text) or _READS_ALL.search(text)
-        return bool(is_named or not is_declared(flag))
+        return bool(is_named or not (is_declared and flag.startswith("--")))
 
     keys = {flag: flag.lstrip("-").replace("-", "_") for flag in given}
     counted = [flag for flag in given if counts(flag, keys[flag])]
     flags = {f"{ARGV}.{keys[it]}".rstrip("."): " ".join(given[it]).strip() for it in counted}
-    has_order = counted != sorted(counted) and not all(map(is_declared, counted))
-    return flags | ({f"{ARGV}.<order>": " ".join(counted)} if has_order else {})
+    may_override = any(re.search(f"'{re.escape(it)}'{_SETS_OTHERS}", text) for it in counted if it)
+    return flags | ({f"{ARGV}.<order>": " ".join(counted)} if may_override else {})
 
 
 def named_settings(statements: Collection[str], imports: Collection[str]) -> dict[str, Any]:
@@ -130,10 +127,9 @@ def version_of(package: str) -> str:
 
 def _version(name: str) -> str:
     """A package from a folder or a repository may keep its number, so its sources count too."""
-    found = metadata.distribution(name)
-    files = (found.origin and found.files) or ()
-    hashes = [it.hash.value for it in files if it.hash and it.suffix == ".py"]
-    return found.version + (f"+{short_digest(ascii(sorted(hashes)).encode())}" if hashes else "")
+    files = ((found := metadata.distribution(name)).origin and found.files) or ()
+    hashes = sorted(it.hash.value for it in files if it.hash and it.suffix == ".py")
+    return found.version + (f"+{short_digest(ascii(hashes).encode())}" if hashes else "")
 
 
 _distributions = cache(metadata.packages_distributions)

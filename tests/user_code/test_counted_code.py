@@ -12,7 +12,7 @@ import pytest
 import flame as library
 from flame.cli import consoles
 from flame.store.rundir import RunDir
-from flame.user_code.counted_code import reached_code, read_by_import, unused_functions
+from flame.user_code.counted_code import reached_code, unused_functions
 from flame.user_code.module_search import Module
 from flame.user_code.outside_values import (
     named_arguments,
@@ -102,8 +102,8 @@ def test_a_flag_counts_unless_it_is_known_to_be_unread(monkeypatch, declared, fi
     [
         ("'--b'", False),
         ("'--b', dest='a'", True),
-        ("'--b', action=Preset); argparse.Action(", True),
-        ("'--c', '--b'", True),
+        ("'--b', action=Preset", True),
+        ("'-b', '--b'); p.add_argument('--c', dest='d'", False),
     ],
 )
 def test_the_order_of_flags_counts_if_one_may_override_another(monkeypatch, declared, counts):
@@ -113,25 +113,6 @@ def test_the_order_of_flags_counts_if_one_may_override_another(monkeypatch, decl
 
     parse = f"def parse(): p.add_argument('--a'); p.add_argument({declared}); p.parse_args()"
     assert (flags("--a=1", "--b=2") != flags("--b=2", "--a=1")) == counts
-
-
-@pytest.mark.parametrize(
-    ("source", "counts"),
-    [
-        ("if os.getenv('MU'):\n def f(): ...", True),
-        ("if 'MU' not in os.environ: from a import f", True),
-        ("def wants(): return os.environ.get('MU', '')\nif wants(): import a as b", True),
-        ("class Mine(flame.Algorithm):\n _mu: float = float(os.environ['MU'])", True),
-        ("@scaled(os.getenv('MU'))\ndef f(): ...", True),
-        ("torch.backends.mkldnn.enabled = os.getenv('MU')", True),
-        ("MU = os.getenv('MU')\nclass Settings:\n mu = os.getenv('MU')", False),
-        ("def f(): return os.getenv('MU')", False),
-        ("os.environ['MU'] = '1'", False),
-        ("if __name__ == '__main__': print(os.getenv('MU'))", False),
-    ],
-)
-def test_a_variable_of_an_import_counts_unless_a_value_shows_it(source, counts):
-    assert read_by_import(source.encode()) == ({"MU"} if counts else set())
 
 
 @pytest.mark.parametrize(("is_local", "versions"), [(True, 2), (False, 1)])
@@ -532,33 +513,98 @@ def test_a_module_or_a_namesake_that_the_script_sets_is_a_value(run, change):
     )
     first = run()
     assert run(start="import utils") == first
-    with pytest.warns(match=f"other values of `utils.{change.split()[0]}`"):
+    with pytest.warns(match=f"other values of `utils.{change.split()[0]}"):
         second = run(start=f"import fast, utils\nutils.{change}")
     Path("method.py").write_text(METHOD % 0.3)
     assert model_of(first) != model_of(second) == model_of(run(runs="fresh"))
 
 
-@pytest.mark.slow
-def test_an_imported_function_that_the_script_replaces_is_a_value(run):
+TWO = "if {}:\n def rate(): return 0.3\nelse:\n def rate(): return 0.1"
+WRAPS = "def scaled(f, by): return functools.wraps(f)(lambda: f() * by)"
+COUNTED = """
+import functools
+def counted(f, calls=0):
+    @functools.wraps(f)
+    def wrapper():
+        nonlocal calls
+        calls += 1
+        return f()
+    return wrapper
+@counted
+def rate(): return 0.1
+"""
+VALUE = "0.3 if os.getenv('FAST') else 0.1"
+CHOICES = {  # utils.py, and the script
+    "two defs": (TWO.format("os.getenv('FAST')"), ""),
+    "a later def": ("def rate(): return 0.1\nif os.getenv('FAST'):\n def rate(): return 0.3", ""),
+    "two imports": ("from slow import rate\nif os.getenv('FAST'): from fast import rate", ""),
+    "a default": (f"@torch.no_grad()\ndef rate(it={VALUE}): return it", ""),
+    "a private attribute": (
+        f"class A(pydantic.BaseModel): _it: float = {VALUE}\ndef rate(): return A()._it",
+        "",
+    ),
+    "a namesake": (
+        "import fast\nfrom slow import rate",
+        "if os.getenv('FAST'): utils.rate = fast.rate",
+    ),
+    "a module": (
+        "import fast, slow\ndef rate(): return slow.rate()",
+        "if os.getenv('FAST'): utils.slow = fast",
+    ),
+    "a wrapper": ("def rate(): return 1", f"{WRAPS}\nutils.rate = scaled(utils.rate, {VALUE})"),
+    "an attribute": ("def rate(): return rate.it", f"utils.rate.it = {VALUE}"),
+    "a static method": (
+        "import fast, slow\nclass A: f = staticmethod(slow.rate)\ndef rate(): return A.f()",
+        "if os.getenv('FAST'): utils.A.f = staticmethod(fast.rate)",
+    ),
+    "a partial method": (
+        "class A:\n def f(self, it): return it\ndef rate(): return A().f()",
+        f"utils.A.f = functools.partialmethod(utils.A.f, it={VALUE})",
+    ),
+}
+
+
+@pytest.mark.slow_except("two defs", "a wrapper")
+@pytest.mark.parametrize("choice", CHOICES)
+def test_what_a_name_stands_for_counts(run, monkeypatch, choice):
     Path("slow.py").write_text("def rate(): return 0.1")
     Path("fast.py").write_text("def rate(): return 0.3")
-    Path("utils.py").write_text("from slow import rate")
-    first = run(start="import utils")
-    with pytest.warns(match="other values of `utils.rate`"):
-        second = run(start="import fast, utils\nutils.rate = fast.rate")
+    utils, start = CHOICES[choice]
+    Path("utils.py").write_text(f"import os, pydantic, torch\n{utils}")
+    first = run(start=(start := f"import functools, os, fast, method, utils\n{start}"))
+    assert run(start=start) == first
+    monkeypatch.setenv("FAST", "1")
+    with pytest.warns(match="other values of `utils."):
+        second = run(start=start)
     Path("method.py").write_text(METHOD % 0.3)
     assert model_of(first) != model_of(second) == model_of(run(runs="fresh"))
 
 
 @pytest.mark.slow
-def test_a_variable_counts_by_which_the_scripts_import_chooses_a_function(run, monkeypatch):
-    functions = "if os.getenv('FAST'):\n def rate(): return 0.3\nelse:\n def rate(): return 0.1"
-    Path("utils.py").write_text(f"import os\n{functions}")
-    first = run(start=(start := "import method"))
-    assert run(start=start) == first
-    monkeypatch.setenv("FAST", "1")
-    with pytest.warns(match=r"other contents of `\$FAST`"):
-        assert model_of(run(start=start)) != model_of(first)
+@pytest.mark.real
+@pytest.mark.parametrize(
+    ("start", "verdict"),
+    [("utils.rate()", "COMPLETED"), ("utils.rate = utils.counted(utils.rate)", "CRASH")],
+    ids=["a counter", "a wrapper"],
+)
+def test_a_real_run_needs_the_scripts_functions_but_not_their_counters(run, kernel, start, verdict):
+    Path("utils.py").write_text(COUNTED)
+    run(start=f"import method, utils\n{start}")
+    settings = SETTINGS | {"stop": {"rounds": 1}, "method": "method:Scaled"}
+    world = library.World(kind="real", workers=1, wait=False)
+    ended = library.run(library.Condition(task="task:Mine", **settings), world)
+    assert (ended.verdict, "`utils.rate.<place>`" in ended.reason) == (verdict, verdict == "CRASH")
+
+
+@pytest.mark.slow
+def test_a_module_counts_that_only_the_script_imports_if_a_run_calls_it(run):
+    Path("utils.py").write_text("import sys\ndef rate(): return sys.modules['rul' + 'es'].rate()")
+    Path("rules.py").write_text("def rate(): return 0.1")
+    first = run(start="import rules")
+    assert run(start="import rules") == first
+    edit("rules.py", "0.1", "0.25")
+    with pytest.warns(match="other contents of `rules.py`"):
+        assert model_of(run(start="import rules")) != model_of(first)
 
 
 @pytest.mark.slow

@@ -1,9 +1,8 @@
 """Finds the inputs that a run has without reading them, since the user's modules keep them.
 
 A cache that an earlier run has filled passes on what that run read for it. One that the script has
-filled, a file that it holds open, and a variable that its imports have read are known only by the
-names in the modules. A value may also hold a part of a module that only the script imports, whose
-file is then an input.
+filled, and a file that it holds open, are known only by the names in the modules. A value may also
+hold a part of a module that only the script imports, whose file is then an input.
 """
 
 import os
@@ -20,7 +19,7 @@ from typing import Any
 import psutil
 
 from flame.user_code.code_copy import Code
-from flame.user_code.counted_code import quoted_in, read_by_import
+from flame.user_code.counted_code import quoted_in
 from flame.user_code.inputs.record import AWAITED, COMPILED_FORMATS, Input, is_users_file, look_at
 from flame.user_code.inputs.recorder import READ_BY
 from flame.user_code.module_search import Modules, read_modules
@@ -51,8 +50,6 @@ def cached_inputs(code: Code, attributes: Collection[str] = ()) -> Iterator[Inpu
     for function in caches:
         if id(function.__code__) not in watched:
             yield from _named_by(function)
-    names = {name for module in modules.values() for name in read_by_import(module.source)}
-    yield from (look_at("read", f"${name}") for name in sorted(names))
     yield from _held_open(modules)
 
 
