@@ -102,12 +102,12 @@ def functions_of(module: Module) -> set[str]:
 
 
 @lru_cache(4096)
-def numbered_name(name: str, line: int, source: bytes) -> str:
-    """Of two `def`s with one name, a number tells which it is. Their lines move with each edit."""
+def number_among_namesakes(name: str, line: int, source: bytes) -> int | None:
+    """Tell which of some `def`s with one name it is, if there are several. Edits move its line."""
     tops = (it.node for it in statements_of(source) if it.name in ("", name.partition(".")[0]))
     nodes = (node for top in tops for node in ast.walk(top) if type(node) is ast.FunctionDef)
     ends = sorted(node.end_lineno or 0 for node in nodes if node.name == name.rpartition(".")[2])
-    return f"{name} {sum(end < line for end in ends[:-1])}"
+    return sum(end < line for end in ends) if len(ends) > 1 else None
 
 
 def unused_functions(modules: Modules, settings: str) -> list[str]:

@@ -301,7 +301,9 @@ def _set_values(
 
 
 def variables_of(module: Module) -> dict[str, Any]:
-    return dict(_variables(sys.modules.get(module.name), module))
+    its = getattr(owner := sys.modules.get(module.name), "__dict__", {}).items()
+    functions = {name: value for name, value in its if type(value) is FunctionType}
+    return functions | dict(_variables(owner, module))
 
 
 def restore(module: Module, texts: Texts, variables: Mapping[str, Any]) -> None:
@@ -314,7 +316,7 @@ def restore(module: Module, texts: Texts, variables: Mapping[str, Any]) -> None:
 
 
 def _defined_anew(value: Any) -> Any:
-    if type(value) is FunctionType and is_importable(value):
+    if type(value) is FunctionType and is_importable(value) and not hasattr(value, "__wrapped__"):
         return reduce(getattr, value.__qualname__.split("."), sys.modules[value.__module__])
     return value
 

@@ -552,7 +552,6 @@ CHOICES = {  # utils.py, and the script
         "if os.getenv('FAST'): utils.slow = fast",
     ),
     "a wrapper": ("def rate(): return 1", f"{WRAPS}\nutils.rate = scaled(utils.rate, {VALUE})"),
-    "an attribute": ("def rate(): return rate.it", f"utils.rate.it = {VALUE}"),
     "a static method": (
         "import fast, slow\nclass A: f = staticmethod(slow.rate)\ndef rate(): return A.f()",
         "if os.getenv('FAST'): utils.A.f = staticmethod(fast.rate)",
@@ -594,6 +593,49 @@ def test_a_real_run_needs_the_scripts_functions_but_not_their_counters(run, kern
     world = library.World(kind="real", workers=1, wait=False)
     ended = library.run(library.Condition(task="task:Mine", **settings), world)
     assert (ended.verdict, "`utils.rate.<place>`" in ended.reason) == (verdict, verdict == "CRASH")
+
+
+ODD = """
+import functools, pydantic, time, types
+class Settings(pydantic.BaseModel): _password: str = "swordfish"
+class Database:
+    @staticmethod
+    def connect(password="swordfish"): ...
+def timed(f):
+    last = time.perf_counter()
+    return functools.wraps(f)(lambda: (last, f())[1])
+@timed
+def rate(): return 0.1
+rate.seconds = time.perf_counter()
+def itself(): ...
+functools.wraps(itself)(itself)
+class Lazy(types.ModuleType):
+    def __init__(self): ...
+    def __getattr__(self, name): raise ModuleNotFoundError(name)
+lazy = Lazy()
+"""
+
+
+def test_a_definition_counts_without_its_keys_and_timers(run):
+    Path("utils.py").write_text(ODD)
+    first = run()
+    assert run() == first
+    assert not any(b"swordfish" in it.read_bytes() for it in first.rglob("*") if it.is_file())
+
+
+@pytest.mark.slow
+def test_the_scripts_helpers_for_logs_do_not_count(run, monkeypatch):
+    monkeypatch.setattr(sys, "stdout", sys.stdout)
+    monkeypatch.setattr(logging.getLogger("mine"), "filters", [])
+    Path("logs.py").write_text(
+        "def keep(it): return 0\nclass Tee:\n def write(*_): ...\n flush = write"
+    )
+    edit("utils.py", "return 0.1 * 2", "print(); logging.getLogger('mine').error(''); return 0.1")
+    edit("utils.py", "import argparse", "import argparse, logging")
+    start = "import logging, logs, sys\nsys.stdout = logs.Tee()\n"
+    first = run(start=(start := f"{start}logging.getLogger('mine').addFilter(logs.keep)"))
+    edit("logs.py", "return 0", "return False")
+    assert run(start=start) == first
 
 
 @pytest.mark.slow
