@@ -8,7 +8,7 @@ import lazy_loader
 from flame.system import import_snapshot  # noqa: F401
 from flame.system.root_settings_classes import ROOTS as _ROOTS
 
-__version__ = "0.16.0.dev0"
+__version__ = "0.16.0"
 
 # `__init__.pyi` lists the public names. Each is imported when it is first used.
 __getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)
