@@ -31,7 +31,6 @@ def definitions_of(owner: Any, module: Module, prefix: str = "") -> Iterator[tup
 
 
 def _parts(value: Any, module: Module) -> Iterator[tuple[str, Any]]:
-    """Of two parts with one name, the later counts."""
     if issubclass(kind := type(value), ModuleType) and is_users(value.__name__):
         yield "place", value.__name__
     elif issubclass(kind, type) and is_own(value):

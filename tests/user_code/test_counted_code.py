@@ -650,6 +650,22 @@ def test_a_module_counts_that_only_the_script_imports_if_a_run_calls_it(run):
 
 
 @pytest.mark.slow
+def test_a_module_counts_that_a_scripts_class_finds_by_a_computed_name(run, project, kernel):
+    def run_script():
+        forget_modules(project)
+        text = (METHOD % "sys.modules['rul' + 'es'].rate()").replace("utils", "rules, sys")
+        method = script(kernel, f"__file__ = 'script.py'\n{text}").Scaled()
+        condition = library.Condition(task="task:Mine", method=method, **SETTINGS)
+        return library.run(condition, resume=True).path
+
+    Path("rules.py").write_text("def rate(): return 0.1")
+    first = run_script()
+    edit("rules.py", "0.1", "0.25")
+    with pytest.warns(match="other contents of `rules.py`"):
+        assert model_of(run_script()) != model_of(first)
+
+
+@pytest.mark.slow
 def test_a_file_counts_that_is_put_into_a_folder_which_the_run_has_made(run):
     read = "float(open('out/rate.txt').read()) if os.path.exists('out/rate.txt') else 0.1"
     Path("method.py").write_text(METHOD % f"os.makedirs('out', exist_ok=True) or ({read})")
