@@ -7,6 +7,7 @@ An annotation may name what is defined later, or imported only for type checkers
 import inspect
 from annotationlib import Format, ForwardRef, call_evaluate_function, get_annotations
 from functools import partial
+from types import FunctionType
 from typing import Any, TypeAliasType, get_args, get_origin
 
 annotations_of = partial(get_annotations, format=Format.FORWARDREF)
@@ -32,3 +33,18 @@ def _leads_to(alias: TypeAliasType, value: Any, seen: set[TypeAliasType]) -> boo
     if value in seen:
         return value is alias
     return _leads_to(alias, evaluated(value), seen | {value})
+
+
+def with_quoted_annotations(function: Any) -> Any:
+    """Return a copy of a function, which cloudpickle can take without evaluating annotations."""
+    twin = FunctionType(
+        function.__code__,
+        function.__globals__,
+        argdefs=function.__defaults__,
+        closure=function.__closure__,
+        kwdefaults=function.__kwdefaults__,
+    )
+    for name in ("__module__", "__name__", "__qualname__", "__doc__", "__dict__"):
+        setattr(twin, name, getattr(function, name))
+    twin.__annotations__ = get_annotations(function, format=Format.STRING)
+    return twin

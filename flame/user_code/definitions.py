@@ -5,18 +5,28 @@ class and module of the user counts by its place, and by some numbers that are b
 are left out, since they may be keys, and so is a decorator's own state, such as a timer.
 
 The names of these values end in a part in `<>`. They count only if both sides have them: releases
-up to 0.15 have none, and unused functions come and go. No other process can be given them. It only
-has to find the same `<place>`, since a notebook may choose another `def` than its workers.
+up to 0.15 have none, and unused functions come and go. Another process only has to have the same
+`<place>`, since a notebook may choose another `def` than its workers.
 """
 
-from collections.abc import Iterator
+import sys
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import partialmethod
-from types import FunctionType, ModuleType
+from functools import partial, partialmethod, reduce
+from importlib import import_module
+from io import BytesIO
+from pkgutil import resolve_name
+from types import CellType, CodeType, FunctionType, ModuleType
 from typing import Any
 
+import cloudpickle
+
+from flame.system.annotations import with_quoted_annotations
 from flame.user_code.counted_code import number_among_namesakes
 from flame.user_code.module_search import SCRIPTS, Module, is_own, is_users
+from flame.user_code.value_digests import is_importable
+
+PLACE = ".<place>"
 
 
 def definitions_of(owner: Any, module: Module, prefix: str = "") -> Iterator[tuple[str, Any]]:
@@ -52,3 +62,49 @@ def _parts(value: Any, module: Module) -> Iterator[tuple[str, Any]]:
         elif home == module.name and inner is value:
             name, line = value.__code__.co_qualname, value.__code__.co_firstlineno
             yield "def", number_among_namesakes(name, line, module.source)
+
+
+def named_definitions(module: str, names: Iterable[str]) -> Iterator[tuple[str, Any]]:
+    """Yield what the names with a `PLACE` stand for now."""
+    for name in (each.removesuffix(PLACE) for each in names if each.endswith(PLACE)):
+        *classes, last = name.split(".")
+        with suppress(KeyError, AttributeError):  # the run has deleted it
+            yield name, vars(reduce(getattr, classes, sys.modules[module]))[last]
+
+
+def dump_definitions(texts: Mapping[str, Iterable[str]]) -> dict[tuple[str, str], bytes]:
+    """Pickle the definitions of some modules, for a process that has only their imports."""
+    pickles = {}
+    for module, names in texts.items():
+        for name, value in named_definitions(module, names):
+            with suppress(Exception):  # a process that needs it says so
+                _Pickler(file := BytesIO(), value).dump(value)
+                pickles[module, name] = file.getvalue()
+    return pickles
+
+
+class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    """A wrapper has the name of the function that it holds. So only the latter goes by name."""
+
+    def __init__(self, file: BytesIO, outermost: Any) -> None:
+        super().__init__(file)
+        self._outermost = outermost
+
+    def reducer_override(self, value: Any) -> Any:
+        if type(value) is partialmethod:  # its own pickle can't be loaded
+            return partial(partialmethod, **value.keywords), (value.func, *value.args)
+        if type(value) is not FunctionType or value in (resolve_name, _function_in):
+            return super().reducer_override(value)
+        if (home := value.__globals__.get("__name__", "")) in SCRIPTS:
+            return super().reducer_override(with_quoted_annotations(value))
+        if is_importable(value) and not (value is self._outermost and value.__closure__):
+            return resolve_name, (f"{value.__module__}:{value.__qualname__}",)
+        _, (code, *_, cells), (members, slots), *rest = super().reducer_override(
+            with_quoted_annotations(value)
+        )
+        return _function_in, (home, code, cells), (members, slots | {"__globals__": {}}), *rest
+
+
+def _function_in(module: str, code: CodeType, cells: tuple[CellType, ...] | None) -> FunctionType:
+    """cloudpickle would give it a copy of its module's variables."""
+    return FunctionType(code, vars(import_module(module)), closure=cells)

@@ -32,9 +32,9 @@ from flame.system.warning import warn_user
 from flame.user_code.counted_code import statements_of, text_of
 from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart, not_written_out
 from flame.user_code.data_store import MissingData, MissingFile
-from flame.user_code.definitions import definitions_of
+from flame.user_code.definitions import PLACE, definitions_of, dump_definitions, named_definitions
 from flame.user_code.digest_exclusions import is_tool
-from flame.user_code.module_search import Module, Modules, is_own
+from flame.user_code.module_search import Module, Modules, is_own, read_modules
 from flame.user_code.outside_values import (
     named_arguments,
     named_packages,
@@ -78,7 +78,7 @@ class LostValues(Exception):
         self.what = (
             f"{named(names)} can't be given to another process, whose import makes another value"
         )
-        self.hint = "use a number or a text for it, or make it inside your class"
+        self.hint = "set it in its module, make it inside your class, or use a number or a text"
 
     def __str__(self) -> str:
         return f"{self.what}; {self.hint}"
@@ -107,6 +107,7 @@ class ModuleValues:
     counted: the digest of each plug-in's counted code. Releases up to 0.15 have none.
     unused: the functions that don't count. packages: those whose versions do.
     secrets: what the pickles only refer to. process: the one that had them. Neither is stored.
+    definitions: `dump_definitions`, which only the processes of a real run get.
     """
 
     texts: Mapping[str, Texts]
@@ -120,6 +121,12 @@ class ModuleValues:
     unused: tuple[str, ...] = ()
     packages: tuple[str, ...] = ()
     imports: tuple[str, ...] = ()
+    definitions: Mapping[tuple[str, str], bytes] = field(default_factory=dict, repr=False)
+
+    def held_modules(self, modules: Modules) -> dict[str, Module]:
+        """Return the user's further modules, whose functions or objects are among the values."""
+        found = read_modules({*self.imports} - modules.keys())
+        return {name: module for name, module in found.items() if name not in modules}
 
     @property
     def record(self) -> Texts:
@@ -128,6 +135,10 @@ class ModuleValues:
         return {
             name.lstrip("."): DECLARED if name in self.unused else texts[name] for name in texts
         }
+
+    def to_send(self) -> "ModuleValues":
+        """A wrapper may have a state, so whoever can do without the other process sends none."""
+        return self if _NEEDS_ALL.get() else replace(self, definitions=dump_definitions(self.texts))
 
     def only_compared(self) -> "ModuleValues":
         """Return values that set nothing, so that they needn't be trusted."""
@@ -231,6 +242,7 @@ def _load(values: ModuleValues, pickled: bytes) -> tuple[Any, bool]:
 @contextmanager
 def with_values(values: ModuleValues, modules: Modules) -> Iterator[None]:
     """Let the modules have these values, and afterwards their own again."""
+    modules = {**modules, **values.held_modules(modules)}
     # Two names of one object have one pickle, and stay one object.
     load = cache(partial(_load, values))
     # A launcher's processes inherit its command line, with the secrets in it.
@@ -246,6 +258,8 @@ def with_values(values: ModuleValues, modules: Modules) -> Iterator[None]:
             if name in modules and name not in before and _can_import(name, arguments):
                 listed = listed_after(len(sys.modules), len(_SET_HERE))
                 before[name] = _set_values(modules[name], values, listed, load, undo)
+        with suppress(Exception):  # they are then still lost
+            before |= _set_definitions(values, modules, undo)
         if stored_arguments is not None:
             undo.callback(setattr, sys, "argv", sys.argv)
             sys.argv = [*sys.argv[:1], *stored_arguments]
@@ -300,10 +314,21 @@ def _set_values(
     return texts
 
 
+def _set_definitions(values: ModuleValues, modules: Modules, undo: ExitStack) -> dict[str, Texts]:
+    """Like `_set_values`. All are loaded first, since a wrapper holds the import's function."""
+    lost = [at for at in values.definitions if _SET_HERE.get(".".join(at) + PLACE) is False]
+    for (module, name), value in {at: pickle.loads(values.definitions[at]) for at in lost}.items():
+        undo.callback(_swap, sys.modules[module], name, _swap(sys.modules[module], name, value))
+    texts = {module: texts_of(modules[module]) for module, _ in lost}
+    for module, name in lost:
+        if name + PLACE not in changed_names(values.texts[module], texts[module]):
+            _SET_HERE.update({it: True for it in _SET_HERE if _has_part(f"{module}.{name}", [it])})
+    return texts
+
+
 def variables_of(module: Module) -> dict[str, Any]:
-    its = getattr(owner := sys.modules.get(module.name), "__dict__", {}).items()
-    functions = {name: value for name, value in its if type(value) is FunctionType}
-    return functions | dict(_variables(owner, module))
+    places = dict(definitions_of(owner := sys.modules.get(module.name), module))
+    return {**dict(named_definitions(module.name, places)), **dict(_variables(owner, module))}
 
 
 def restore(module: Module, texts: Texts, variables: Mapping[str, Any]) -> None:
@@ -316,7 +341,10 @@ def restore(module: Module, texts: Texts, variables: Mapping[str, Any]) -> None:
 
 
 def _defined_anew(value: Any) -> Any:
-    if type(value) is FunctionType and is_importable(value) and not hasattr(value, "__wrapped__"):
+    if type(value) is ModuleType:
+        return sys.modules[value.__name__]
+    is_definition = issubclass(type(value), type | FunctionType) and is_own(value)
+    if is_definition and is_importable(value) and not hasattr(value, "__wrapped__"):
         return reduce(getattr, value.__qualname__.split("."), sys.modules[value.__module__])
     return value
 
@@ -360,13 +388,14 @@ def lost_values() -> LostValues | None:
 
 def named(names: list[str]) -> str:
     """Name the first few of some values."""
+    names = [*dict.fromkeys(name.removesuffix(PLACE) for name in names)]
     return f"`{'`, `'.join(names[:3])}`" + (f" and {len(names) - 3} more" if len(names) > 3 else "")
 
 
 def changed_names(before: Texts, now: Texts) -> list[str]:
     """Name the values that a module no longer has."""
     names = filter(before.__contains__, shared_names(before, now))
-    needed = (name for name in names if name[-1] != ">" or name.endswith("<place>"))
+    needed = (name for name in names if name[-1] != ">" or name.endswith(PLACE))
     return [name for name in needed if _lacks(before[name], now.get(name))]
 
 
@@ -385,7 +414,6 @@ def _described(module: Module, secrets: Secrets) -> Iterator[tuple[str, Any, Val
 
 def _variables(owner: Any, module: Module, prefix: str = "") -> Iterator[tuple[str, Any]]:
     """Yield those of a module and of its classes, without what the source says by itself."""
-    defined = {each.name for each in statements_of(module.source)}
     for name, value in [*getattr(owner, "__dict__", {}).items()]:
         kind, is_special = type(value), name.startswith(("__", "@")) or name in BOOKKEEPING
         is_definition = issubclass(kind, type | FunctionType) and value.__name__ == name
@@ -393,11 +421,14 @@ def _variables(owner: Any, module: Module, prefix: str = "") -> Iterator[tuple[s
             if not (is_special or issubclass(kind, _NO_VALUES)):
                 yield prefix + name, value
         elif (value.__module__, value.__qualname__) != (module.name, prefix + name):
+            defined = (each.name for each in statements_of(module.source))
             if prefix + name in defined and is_own(value):  # a script may have put it there
                 yield name, value
         elif kind is FunctionType:
             if value.__defaults__ or value.__kwdefaults__:
                 yield prefix + name, value
+            if not value.__closure__:  # those of a decorator's wrapper are counters and timers
+                yield from _variables(value, module, f"{prefix}{name}.")
         elif not issubclass(value, Enum):
             yield from _variables(value, module, f"{prefix}{name}.")
 

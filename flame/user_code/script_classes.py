@@ -12,7 +12,7 @@ import linecache
 import os
 import pickle
 import sys
-from annotationlib import Format, ForwardRef, get_annotations
+from annotationlib import ForwardRef
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -29,7 +29,7 @@ from blake3 import blake3
 
 from flame.errors import Misfit
 from flame.migrations.modules import former_names
-from flame.system.annotations import annotations_of, value_of_alias
+from flame.system.annotations import annotations_of, value_of_alias, with_quoted_annotations
 from flame.system.paths import is_library
 from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart
 from flame.user_code.data_store import locate, mapped, reduce_npz
@@ -241,7 +241,7 @@ class _ByValue(cloudpickle.Pickler):  # type: ignore[misc]
         try:
             reduced = super().reducer_override(value)
         except NameError:  # cloudpickle evaluates the annotations of a function
-            reduced = super().reducer_override(_with_quoted_annotations(value))
+            reduced = super().reducer_override(with_quoted_annotations(value))
         if not is_of_script(value):
             return reduced
         self.definitions.append(value)
@@ -280,20 +280,6 @@ class _ByValue(cloudpickle.Pickler):  # type: ignore[misc]
         if (config := resolved_config(value)) is not None:
             return _config, (config,)
         return reduce_npz(value) or self._data.reduce_tensor(value)
-
-
-def _with_quoted_annotations(function: Any) -> Any:
-    twin = FunctionType(
-        function.__code__,
-        function.__globals__,
-        argdefs=function.__defaults__,
-        closure=function.__closure__,
-        kwdefaults=function.__kwdefaults__,
-    )
-    for name in ("__module__", "__name__", "__qualname__", "__doc__", "__dict__"):
-        setattr(twin, name, getattr(function, name))
-    twin.__annotations__ = get_annotations(function, format=Format.STRING)
-    return twin
 
 
 def _alias(name: str, value: Any, parameters: tuple[Any, ...]) -> Any:

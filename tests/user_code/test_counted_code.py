@@ -504,6 +504,35 @@ def test_a_module_counts_of_which_the_script_hands_over_a_function(run):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("utils", "start", "name"),
+    [
+        (
+            "import threading\nits = threading.local()\ndef rate(): return its.it",
+            "",
+            "utils.its.it",
+        ),
+        ("def rate(): ...", "utils.rate = rates.chosen", "rates.RATE"),
+        ("import os\ndef rate(): return float(os.environ['SECRET_RATE'])", "", "SECRET_RATE"),
+    ],
+    ids=["a thread's", "a module of the script's", "a variable like a key"],
+)
+def test_a_value_counts_wherever_the_script_has_set_it(run, monkeypatch, utils, start, name):
+    def run_with(rate):
+        monkeypatch.setenv("SECRET_RATE", "0.1" if "." in name else str(rate))
+        return run(start=f"import rates, utils\n{start}\n{name} = {rate}")
+
+    Path("rates.py").write_text("RATE = 0\ndef chosen(): return RATE")
+    Path("utils.py").write_text(utils)
+    first = run_with(0.1)
+    assert run_with(0.1) == first
+    with pytest.warns(match=name):
+        second = run_with(0.3)
+    Path("method.py").write_text(METHOD % 0.3)
+    assert model_of(first) != model_of(second) == model_of(run(runs="fresh"))
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["rate = fast.rate", "chosen = fast"])
 def test_a_module_or_a_namesake_that_the_script_sets_is_a_value(run, change):
     Path("slow.py").write_text("def rate(): return 0.1")
@@ -560,6 +589,10 @@ CHOICES = {  # utils.py, and the script
         "class A:\n def f(self, it): return it\ndef rate(): return A().f()",
         f"utils.A.f = functools.partialmethod(utils.A.f, it={VALUE})",
     ),
+    "a function's attribute": (
+        "def rate(): return getattr(rate, 'it', 0.1)",
+        "if os.getenv('FAST'): utils.rate.it = 0.3",
+    ),
 }
 
 
@@ -579,20 +612,43 @@ def test_what_a_name_stands_for_counts(run, monkeypatch, choice):
     assert model_of(first) != model_of(second) == model_of(run(runs="fresh"))
 
 
+GIVEN = {  # utils.py, and a script that makes its rate 0.3
+    "a counter": (COUNTED.replace("0.1", "0.3"), "utils.rate()"),
+    "a module's wrapper": (
+        COUNTED.replace("return f()", "return f() + STEP * wrapper.by") + "rate.by = 0\nSTEP = 0",
+        "utils.STEP = 0.2\nutils.rate = utils.counted(utils.rate); utils.rate.by = 1",
+    ),
+    "a lambda": ("def rate(): return 0.1", "RATE = 0.3\nutils.rate = lambda: RATE"),
+    "a class": ("from slow import A\ndef rate(): return A.it", "utils.A = fast.A"),
+    "two names of a wrapper": (
+        "from slow import rate",
+        f"import slow\n{WRAPS}\nslow.rate = utils.rate = scaled(slow.rate, 3)",
+    ),
+    "a wrapper beside an import": (
+        "import slow\nfrom slow import rate as own\ndef rate(): return slow.rate() + own()",
+        f"import slow\n{WRAPS}\nslow.rate = scaled(slow.rate, 2)",
+    ),
+    **{name: CHOICES[name] for name in [*CHOICES][5:]},
+}
+
+
 @pytest.mark.slow
 @pytest.mark.real
-@pytest.mark.parametrize(
-    ("start", "verdict"),
-    [("utils.rate()", "COMPLETED"), ("utils.rate = utils.counted(utils.rate)", "CRASH")],
-    ids=["a counter", "a wrapper"],
-)
-def test_a_real_run_needs_the_scripts_functions_but_not_their_counters(run, kernel, start, verdict):
-    Path("utils.py").write_text(COUNTED)
-    run(start=f"import method, utils\n{start}")
-    settings = SETTINGS | {"stop": {"rounds": 1}, "method": "method:Scaled"}
+@pytest.mark.parametrize("choice", GIVEN)
+def test_a_real_run_gets_the_functions_that_the_script_has_set(run, monkeypatch, choice):
+    Path("slow.py").write_text("def rate(): return 0.1\nclass A: it = 0.1")
+    Path("fast.py").write_text("def rate(): return 0.3\nclass A: it = 0.3")
+    utils, start = GIVEN[choice]
+    Path("utils.py").write_text(f"import os, pydantic, torch\n{utils}")
+    monkeypatch.setenv("FAST", "1")
+    run(start=f"import functools, os, fast, method, utils\n{start}")
+    assert sys.modules["utils"].rate() == pytest.approx(0.3)
+    settings = SETTINGS | {"stop": {"rounds": 3}, "method": "method:Scaled"}
     world = library.World(kind="real", workers=1, wait=False)
-    ended = library.run(library.Condition(task="task:Mine", **settings), world)
-    assert (ended.verdict, "`utils.rate.<place>`" in ended.reason) == (verdict, verdict == "CRASH")
+    real = library.run(library.Condition(task="task:Mine", seed=1, **settings), world)
+    assert real.verdict == "COMPLETED", real.reason
+    Path("method.py").write_text(METHOD % sys.modules["utils"].rate())
+    assert model_of(real.path) == model_of(run(runs="fresh"))
 
 
 ODD = """

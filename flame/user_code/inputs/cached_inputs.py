@@ -22,7 +22,7 @@ from flame.user_code.code_copy import Code
 from flame.user_code.counted_code import quoted_in
 from flame.user_code.inputs.record import AWAITED, COMPILED_FORMATS, Input, is_users_file, look_at
 from flame.user_code.inputs.recorder import READ_BY
-from flame.user_code.module_search import Modules, read_modules
+from flame.user_code.module_search import Modules
 from flame.user_code.module_values import changed_by_runs
 from flame.user_code.secrets_in_source import typed_keys
 from flame.user_code.syntax_trees import nested_codes
@@ -34,8 +34,8 @@ def cached_inputs(code: Code, attributes: Collection[str] = ()) -> Iterator[Inpu
     """attributes: those in which the plug-ins may keep something from run to run."""
     if not (modules := code.modules):
         return
-    held = read_modules({*(code.values.imports if code.values else ())} - modules.keys())
-    yield from (look_at("read", str(it.path)) for it in held.values() if it.name not in modules)
+    held = code.values.held_modules(modules) if code.values else {}
+    yield from (look_at("read", str(it.path)) for it in held.values())
     caches = [*_filled_caches(modules)]
     variables = {part for name, _ in changed_by_runs(modules) for part in name.split(".")[1:]}
     variables.update(attributes)

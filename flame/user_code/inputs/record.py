@@ -190,7 +190,8 @@ def digest_of_variable(name: str, text: str | None) -> str:
     secrets = Secrets()  # which also knows the values of what `FLAME_IGNORES` lists
     is_known = secrets.are_in_setting("", text) or secrets.are_surely_in(text)
     is_known &= not LOGIN.search(text)
-    if is_known or is_named_as_secret(name, text) or PASSWORD_NAME.search(name):
+    is_password = "PASS" in name and PASSWORD_NAME.search(name)  # `SECRET_SHARES` is a setting
+    if is_known or is_named_as_secret(name, text) or is_password:
         return KEY
     is_setting = name in MAY_NAME_FOLDERS and not (os.path.isabs(text) or os.path.isdir(text))
     return _digest_of_text(secrets.masked(text) or "") + NO_FOLDER * is_setting
