@@ -5,7 +5,7 @@ measured times, so nothing that compares runs reads them.
 """
 
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from contextvars import ContextVar
 from math import isfinite
 from numbers import Real
@@ -82,17 +82,9 @@ def _as_number(name: str, value: Any) -> float:
     return float(value)
 
 
-class LoggingTo:
+def logging_to(target: ServerLog | str | None) -> AbstractContextManager[object]:
     """Inside, `log` adds to `target`. A text is the remedy with which it refuses; None drops."""
-
-    def __init__(self, target: ServerLog | str | None) -> None:
-        self._target = target
-
-    def __enter__(self) -> None:
-        self._token = _TARGET.set(self._target)
-
-    def __exit__(self, *error: object) -> None:
-        _TARGET.reset(self._token)
+    return _TARGET.set(target)
 
 
 def add_log(target: ServerLog, more: ServerLog) -> None:

@@ -38,7 +38,7 @@ from flame.core.state_machine import IllegalEvent
 from flame.core.tensor import Tensor
 from flame.fleet.work_durations import profiles
 from flame.methods.method import Key
-from flame.policies.server_log import IN_CODING, LoggingTo
+from flame.policies.server_log import IN_CODING, logging_to
 from flame.tasks.task import Facts
 from flame.telemetry.records import Level, TaskRecv, TaskSend, TrainerRound
 from flame.vectors import Layout
@@ -181,7 +181,7 @@ class ClientRole:
             )
         rule, terms = self._condition.payload.down, self._condition.terms(self._layout)
         try:
-            with LoggingTo(IN_CODING):
+            with logging_to(IN_CODING):
                 return rule.follow(self._weights, payload, (assign.version, assign.bin), terms)
         except ValueError as error:
             raise IllegalEvent(

@@ -50,7 +50,7 @@ from flame.errors import Misfit, public_reason
 from flame.fleet.message_costs import FormCounter
 from flame.methods.method import Bag
 from flame.policies.rate import RateView
-from flame.policies.server_log import LoggingTo, add_log
+from flame.policies.server_log import add_log, logging_to
 from flame.roles.commits import Close
 from flame.roles.cycle import AcceptedUpload
 from flame.roles.evaluations import FIRST_EVALUATION
@@ -127,7 +127,7 @@ class ServerRole(ServerParts):
         if self.commits.is_combining and isinstance(event, PeerDown | PeerUp):
             self._postponed.append(event)
         elif self.phase != STOPPED:
-            with LoggingTo(self.recorder.log):
+            with logging_to(self.recorder.log):
                 handle(self, event)
                 self._drain()
         return self.out.take()

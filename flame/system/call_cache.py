@@ -12,11 +12,8 @@ _taken = ContextVar[dict[Hashable, Any] | None]("taken_in_this_call", default=No
 def one_call() -> Iterator[None]:
     """Let `memoized` keep its results until the outermost such block ends."""
     outer = _taken.get()
-    token = _taken.set({} if outer is None else outer)
-    try:
+    with _taken.set({} if outer is None else outer):
         yield
-    finally:
-        _taken.reset(token)
 
 
 def memoized[T](key: object, take: Callable[[], T]) -> T:

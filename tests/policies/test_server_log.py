@@ -17,7 +17,7 @@ from flame.launch.resumption.resume_command import resume_run
 from flame.methods.compression import Full
 from flame.methods.uploads import ANY_MODEL, Uploads
 from flame.migrations.curve_files import server_means
-from flame.policies.server_log import BUILT_IN, LoggingTo, means_of
+from flame.policies.server_log import BUILT_IN, logging_to, means_of
 from flame.portal.derived_records import Derivation
 from flame.store.curve_file import run_at
 from flame.store.rundir import RunDir
@@ -217,7 +217,7 @@ def test_importing_all_names_hides_no_logarithm_and_no_class_of_the_user():
 
 
 def test_values_that_cancel_count_as_other_than_zero():
-    with LoggingTo(logged := {}):
+    with logging_to(logged := {}):
         for value in (np.True_, np.array([-1.0]), 0):
             flame.log(x=value)
     flame.log(x=5)

@@ -9,7 +9,7 @@ from flame.core.messages import Update
 from flame.methods.algorithm.wire_format import OWN
 from flame.methods.method import Bag, Key
 from flame.methods.uploads import Uploads
-from flame.policies.server_log import LoggingTo
+from flame.policies.server_log import logging_to
 from flame.roles.roster import Assignment
 from flame.tensors.result_digests import ResultTensor
 from flame.vectors import Vector, finite
@@ -49,7 +49,7 @@ class Intake:
             return f"has (version, bin, iteration, due) {echo}, but its assignment has {asked}"
         if update.samples < 0 or update.utility < 0:
             return f"has {update.samples} samples and a utility of {update.utility:g}"
-        with LoggingTo(None):  # it decodes at arrival, which may fall into any cycle
+        with logging_to(None):  # it decodes at arrival, which may fall into any cycle
             return self._uploads.fault(update.payload.tensors, self.seed(row))
 
     def take(self, row: Assignment, update: Update, theta: Vector) -> tuple[Vector, Bag]:

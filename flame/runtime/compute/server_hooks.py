@@ -31,7 +31,7 @@ from flame.methods.algorithm.server import ScoredRows, Server, Tools
 from flame.methods.algorithm.server_state import StateArrays, Stored, whole
 from flame.methods.algorithm.wire_format import Wire
 from flame.policies.aggregate.unused_rates import RateWatch
-from flame.policies.server_log import LoggingTo
+from flame.policies.server_log import logging_to
 from flame.runtime.compute.evaluation import validation_sets
 from flame.tasks.generators import keep_generators
 from flame.tasks.task import FROZEN, OpenTask
@@ -79,7 +79,7 @@ class ServerHooks:
         server = self._server(request.given, request.state, version, request.stamp, this_round)
         replies = [] if this_round.is_start else [this_round.replies()]
         logged: ServerLog = {}
-        with self._task.autocasting(), LoggingTo(logged):
+        with self._task.autocasting(), logging_to(logged):
             returned = watched(algorithm, step, server.look(step), server, *replies, *arguments)
         if returned is not None:
             raise ConfigError(
