@@ -141,9 +141,11 @@ class Workloads:
         """Return the modelled seconds of one unit of work."""
         if self._priced is not None:
             return self._priced.unit_s(node, samples)
-        if self._condition.delays.per_pass is None:
-            return self._delays[node]
-        return _unit_delay(self._condition, self._delays, {node: samples}, node)
+        condition, delay = self._condition, self._delays[node]
+        if condition.delays.per_pass is None:
+            return delay
+        mean_s = delay * _passes(condition, condition.method.unit_cost(samples))
+        return _within_seconds(condition, samples, mean_s)
 
     def counts(self, node: str, samples: int, steps: int | None = None) -> Counts:
         """Return the counts of an assignment. steps: None for those of the method's settings."""
@@ -324,7 +326,7 @@ def _passes(condition: Condition, cost: Cost | None) -> float:
 
 
 def unit_delays(
-    condition: Condition, samples: Mapping[str, int] | None = None, work: CountedWork | None = None
+    condition: Condition, samples: Mapping[str, int], work: CountedWork | None = None
 ) -> Mapping[str, float]:
     """Return the modelled seconds of one unit of work for each client.
 
@@ -332,23 +334,8 @@ def unit_delays(
 
     Raises ConfigError for an invalid file.
     """
-    if condition.hardware and work is not None and samples is not None:
-        return Derived(
-            samples, partial(_of_all_samples, Workloads(condition, work).unit_s, samples)
-        )
-    delays = device_delays(condition)
-    if condition.delays.per_pass is None:
-        return delays
-    if samples is None:
-        raise ValueError("with `delays.per_pass`, a unit of work depends on the clients' samples")
-    return Derived(samples, partial(_unit_delay, condition, delays, samples))
-
-
-def _unit_delay(
-    condition: Condition, delays: Mapping[str, float], samples: Mapping[str, int], node: str
-) -> float:
-    mean_s = delays[node] * _passes(condition, condition.method.unit_cost(samples[node]))
-    return _within_seconds(condition, samples[node], mean_s)
+    unit_s = Workloads(condition, work).unit_s
+    return Derived(condition.nodes, partial(_of_all_samples, unit_s, samples))
 
 
 def device_delays(condition: Condition) -> Mapping[str, float]:
