@@ -18,7 +18,7 @@ read at once, so errors are reported before the run.
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
-from itertools import takewhile
+from itertools import filterfalse, takewhile
 from math import inf
 from typing import Any, NamedTuple
 
@@ -219,7 +219,8 @@ def _last_event(entries: Iterable[Mapping[str, Any]], key: str) -> float:
     return max((event[0] for each in records for event in each if _is_event(event)), default=0.0)
 
 
-def _read_trace(client: Mapping[str, Any], given: Availability, end: float | None) -> Trace:
+def _read_trace(client: Mapping[str, Any], given: Availability, end: float) -> Trace:
+    """Build a trace from intervals, or from a phone's [time, state] pairs up to `end`."""
     if "active" in client and "inactive" in client:
         return _intervals(client, given)
     key = given.key or TWO_STATES
@@ -230,13 +231,7 @@ def _read_trace(client: Mapping[str, Any], given: Availability, end: float | Non
             [name for name in client if name != "delay"],
             f" in a client of `{given.path}` (`availability.key`)",
         )
-    return _phone(_check_events(client[key], _is_event, given), given, end)
-
-
-def _phone(recorded: Sequence[Sequence[Any]], given: Availability, end: float | None) -> Trace:
-    """Build a trace from a phone's [time, state] pairs, up to `end` or else its last event."""
-    skip = given.skip_s or 0.0
-    end = end or max((at for at, _ in recorded), default=0.0)
+    recorded, skip = _check_events(client[key], _is_event, given), given.skip_s or 0.0
     return _scale([(at - skip, STATES[state]) for at, state in recorded], end - skip, given)
 
 
@@ -278,13 +273,8 @@ def _plain(value: Any) -> Any:
 
 def _check_events(listed: Any, right: Callable[[Any], bool], given: Availability) -> Sequence[Any]:
     listed = _plain(listed)
-    wrong = (
-        [listed]
-        if not isinstance(listed, list)
-        else [entry for entry in listed if not right(entry)]
-    )
-    if wrong:
-        raise _invalid(wrong[0], given, "give numbers: seconds from 0 on, and states 0, 1 or 2")
+    for wrong in filterfalse(right, listed) if isinstance(listed, list) else [listed]:
+        raise _invalid(wrong, given, "give numbers: seconds from 0 on, and states 0, 1 or 2")
     return list(listed)
 
 
