@@ -5,11 +5,11 @@ taken from the shipped experiment `original`.
 """
 
 import re
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from flame.config.baselines import extended
+from flame.config.baselines import extended, without_keys
 from flame.config.layers import Layer, Patch, merge, stack
 from flame.errors import ConfigError, check_mapping, unknown
 from flame.policies.setting_aliases import as_stored
@@ -93,18 +93,17 @@ def translated(
     known |= extended(blocks, known)
     asynchronous = [name for name, block in known.items() if block.get("loop") == "async"]
     rules = {
-        name: _without(fields, ["concurrency", *defaults])
+        name: without_keys(fields, ["concurrency", *defaults])
         for name, fields in override.items()
         if name not in (sections.get("baselines") or {})
     }
-    made = {name: block for name, block in sets.items() if name not in theirs} | {
+    made = without_keys(sets, theirs) | {
         name.replace("_", "-"): _run_set(
             f"run_sets.{name}", sets[name], given, merge(base, defaults), asynchronous, rules
         )
         for name in theirs
     }
-    kept = {key: value for key, value in sections.items() if key not in UNUSED}
-    return kept | {"defaults": defaults, "run_sets": made}
+    return without_keys(sections, UNUSED) | {"defaults": defaults, "run_sets": made}
 
 
 def _run_set(
@@ -137,7 +136,7 @@ def _run_set(
     if isinstance(names, list):
         overrides = merge(rules, dict.fromkeys(asynchronous, wide))
         fields["override"] = {
-            name: _without(overrides[name], own) for name in overrides if name in names
+            name: without_keys(overrides[name], own) for name in overrides if name in names
         }
     if written := check_mapping(own.get("override") or {}, f"{where}.override"):
         own["override"] = {
@@ -145,10 +144,6 @@ def _run_set(
             for name, each in written.items()
         }
     return merge(fields, own)
-
-
-def _without(fields: Mapping[str, Any], keys: Container[str]) -> dict[str, Any]:
-    return {key: value for key, value in fields.items() if key not in keys}
 
 
 def _patch(key: str, value: Any) -> Patch:
