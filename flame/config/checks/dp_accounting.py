@@ -54,13 +54,13 @@ def leak(condition: Any) -> Misfit | None:
         )
     if (undeclared := next(_undeclared(condition), None)) is not None:
         return undeclared
-    changed = next((each for each in condition.changes if each.fields & {"select", "sizes"}), None)
-    if changed is not None:
-        return Misfit(
-            f"`aggregate: dp` needs a constant sampling rate, but the change at {changed.cycle}"
-            " gives another",
-            "start a separate run instead",
-        )
+    for change in condition.changes:
+        if change.fields & {"select", "sizes"}:
+            return Misfit(
+                f"`aggregate: dp` needs a constant sampling rate, but the change at {change.cycle}"
+                " gives another",
+                "start a separate run instead",
+            )
     return None
 
 

@@ -1,7 +1,5 @@
 """Finds conditions that would run another experiment than the one that they describe."""
 
-from collections.abc import Iterator
-
 from flame.config.baselines import shipped_baselines
 from flame.config.condition import Condition
 from flame.config.fleet.device_files import read_hardware
@@ -17,21 +15,21 @@ PLAIN_ROUNDS = "sync", "keep", "static"
 
 def check_meant(condition: Condition) -> None:
     """Raise ConfigError for the first. A stored run may be any of them, and still opens."""
-    for find in (_no_method, _only_the_first, _free_transfers):
-        for error in find(condition):
-            raise error
+    _check_method(condition)
+    _check_all_train(condition)
+    _check_transfers(condition)
 
 
-def _no_method(condition: Condition) -> Iterator[ConfigError]:
+def _check_method(condition: Condition) -> None:
     is_chosen = "method" in condition.model_fields_set or condition.baseline in shipped_baselines()
     if ":" in condition.task.type and not is_chosen:
-        yield ConfigError(
+        raise ConfigError(
             "no `method` is given, so your task would be trained with forward gradients",
             "name a baseline or a method, such as `method: fedavg` or `method: forward_gradient`",
         )
 
 
-def _only_the_first(condition: Condition) -> Iterator[ConfigError]:
+def _check_all_train(condition: Condition) -> None:
     clients, slots = condition.clients, condition.start.concurrency
     is_plain = (condition.loop, condition.stragglers, acting_type(condition.sizes)) == PLAIN_ROUNDS
     takes_the_same = is_plain and not condition.method.pools_samples
@@ -41,14 +39,14 @@ def _only_the_first(condition: Condition) -> Iterator[ConfigError]:
         and takes_the_same
         and all_stay(condition)
     ):
-        yield ConfigError(
+        raise ConfigError(
             f"`select: all` takes clients in the order of their names, so only the first {slots}"
             f" of {clients} would train",
             "give `select: random`, or remove `clients_per_round` and `concurrency`",
         )
 
 
-def _free_transfers(condition: Condition) -> Iterator[ConfigError]:
+def _check_transfers(condition: Condition) -> None:
     may_set_links = condition.system_model and not is_only_a_rule(condition.system_model)
     is_chosen = "network" in condition.model_fields_set or may_set_links
     if condition.hardware and not is_chosen and condition.network == Wan():
@@ -58,7 +56,7 @@ def _free_transfers(condition: Condition) -> Iterator[ConfigError]:
             return
         devices = (device for group in groups for device in group)
         lacking = next((device.name for device in devices if device.link is None), None)
-        yield ConfigError(
+        raise ConfigError(
             f"`hardware` has no link{f' for `{lacking}`' if lacking else ''}, so transfers would"
             " take no time and no energy",
             "give `network`, such as `{down_mbit: 20, up_mbit: 5}`, or put such a `link` into the"
