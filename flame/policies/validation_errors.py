@@ -123,17 +123,16 @@ def explain(
             if hasattr(_walk(model, fault["loc"])[0], "_functions_to_write"):
                 return ConfigError(found.what, f"{found.hint}; or yours, as `my_module:MyClass`")
             return found
-        case "missing" if isinstance(fault["loc"][-1], int):
-            lacking = sum(
-                other["type"] == "missing" and other["loc"][:-1] == fault["loc"][:-1]
-                for other in faults
-            )
-            return ConfigError(
-                f"`{'.'.join(place[:-1])}` is {shown(fault['input'])}{where(place)}",
-                f"list {lacking} more",
-            )
         case "missing":
-            found = _missing(fault, faults, data, where)
+            lacking = [
+                other["loc"][-1]
+                for other in faults
+                if other["type"] == "missing" and other["loc"][:-1] == fault["loc"][:-1]
+            ]
+            if isinstance(fault["loc"][-1], int):
+                what = f"`{'.'.join(place[:-1])}` is {shown(fault['input'])}{where(place)}"
+                return ConfigError(what, f"list {len(lacking)} more")
+            found = _missing(place, lacking, data, where)
             return ConfigError(found.what, found.hint + _about(model, fault, place))
         case "union_tag_not_found":
             hint = "add `type: ...`" + _about(model, fault, place)
@@ -185,12 +184,12 @@ def _about(model: type[BaseModel], fault: Any, place: Place) -> str:
 
 
 def _missing(
-    fault: Any, faults: Sequence[Any], data: Any, where: Callable[[Place], str]
+    place: Place, lacking: Sequence[int | str], data: Any, where: Callable[[Place], str]
 ) -> ConfigError:
     """Report a missing key, together with the `type` that needs it, since another type drops the
     settings of the old one.
     """
-    *outer, key = place = _place(fault["loc"], data)
+    *outer, key = place
     there, inside = data, ".".join(outer)
     for name in outer:
         there = there[int(name)] if isinstance(there, list | tuple) else there[name]
@@ -201,11 +200,6 @@ def _missing(
     message = f"`{'.'.join(place)}` is missing{origin}"
     if named.keys() != {"type"}:
         return ConfigError(message, f"add `{key}: ...`")
-    lacking = [
-        other["loc"][-1]
-        for other in faults
-        if other["type"] == "missing" and other["loc"][:-1] == fault["loc"][:-1]
-    ]
     whole = "{" + ", ".join([f"type: {named['type']}", *(f"{name}: ..." for name in lacking)]) + "}"
     beside = f", or give `--set {inside}.{key}=...` behind it" if "`--" in origin else ""
     in_whole = beside and not any(name.isdecimal() for name in outer)
