@@ -29,28 +29,23 @@ class Dirichlet(Policy):
     def deal(self, labels: NDArray[np.integer], clients: int, seed: int) -> list[Positions]:
         """Split all samples. Raises ValueError if no draw gives each client enough."""
         piles = piles_by_label(labels, seed)
-        cuts = self._cuts([len(pile) for pile in piles], clients, seed)
-        counts = [
-            np.diff(places, prepend=0, append=len(pile))
-            for pile, places in zip(piles, cuts, strict=True)
-        ]
-        return deal_piles(piles, np.array(counts), seed)
+        return deal_piles(piles, self._counts([len(pile) for pile in piles], clients, seed), seed)
 
-    def _cuts(self, sizes: list[int], clients: int, seed: int) -> list[Positions]:
-        """Return where to cut the samples of each label."""
+    def _counts(self, sizes: list[int], clients: int, seed: int) -> NDArray[np.int64]:
+        """Return how many samples of each label each client gets, (labels, clients)."""
         for draw in range(DRAWS if clients * self.min_samples <= sum(sizes) else 0):
-            random, held, cuts = generator(seed, "dirichlet", draw), np.zeros(clients), []
+            random, held, counts = generator(seed, "dirichlet", draw), np.zeros(clients), []
             for size in sizes:
                 shares = random.dirichlet(np.full(clients, self.alpha))
                 shares[held >= sum(sizes) / clients] = 0
                 if not shares.sum():  # a small alpha can give every share to clients that are full
                     break
                 ends = (np.cumsum(shares / shares.sum()) * size).astype(np.int64)[:-1]
-                cuts.append(ends)
-                held += np.diff(ends, prepend=0, append=size)
+                counts.append(np.diff(ends, prepend=0, append=size))
+                held += counts[-1]
             else:
                 if held.min() >= self.min_samples:
-                    return cuts
+                    return np.array(counts)
         raise ValueError(
             f"no draw with alpha {self.alpha:g} gives each of {clients} clients {self.min_samples}"
             f" of {sum(sizes)} samples (`partition.min_samples`)"
