@@ -96,8 +96,5 @@ def as_lists(value: Any) -> Any:
 
 def _over(upper: Any, lower: Any) -> Any:
     """Let mere settings change an object below them, as `merge` lets them change a mapping."""
-    return changed(lower, upper) if is_object(lower) and _has_only_settings(upper) else upper
-
-
-def _has_only_settings(value: Any) -> bool:
-    return isinstance(value, Mapping) and "type" not in value
+    has_only_settings = isinstance(upper, Mapping) and "type" not in upper
+    return changed(lower, upper) if is_object(lower) and has_only_settings else upper
