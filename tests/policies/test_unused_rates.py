@@ -50,16 +50,16 @@ def test_a_copy_of_the_view_is_no_asking(combine, is_ignored):
     watch = RateWatch()
     for _ in range(2):
         combine(watch.watched(view_of([0.5, 1.0])))
-    assert watch.are_ignored == is_ignored
+    assert watch.finding == is_ignored
 
 
 def test_weights_of_one_need_no_reader_and_one_reading_is_enough():
     watch = RateWatch()
     assert type(watch.watched(view_of([1.0, 1.0]))) is AggregateView
-    assert not watch.are_ignored
+    assert not watch.finding
     assert watch.watched(view_of([0.5, 1.0])).rates == [0.5, 1.0]
     watch.watched(view_of([0.5, 1.0]))
-    assert not watch.are_ignored
+    assert not watch.finding
 
 
 @pytest.mark.slow
@@ -107,4 +107,4 @@ def test_a_rule_that_reads_only_weights_of_one_has_ignored_the_others():
     watch = RateWatch()
     Mean().combine(watch.watched(view_of([1.0, 1.0])))
     Median().combine(watch.watched(view_of([0.5, 1.0])))
-    assert watch.are_ignored
+    assert watch.finding

@@ -21,14 +21,9 @@ class RateWatch:
         self.reads = 0
 
     @property
-    def are_ignored(self) -> bool:
-        """Whether the rule was given rates other than 1, and has never asked for such."""
-        return self.had_weights and not self.reads
-
-    @property
     def finding(self) -> bool | None:
-        """Whether rates were ignored; None if none other than 1 were given."""
-        return self.are_ignored if self.had_weights else None
+        """Whether the rule has never asked for rates other than 1; None if it was given none."""
+        return not self.reads if self.had_weights else None
 
     def add(self, finding: bool | None) -> None:
         """Take over the `finding` of an aggregation in another process."""
