@@ -183,7 +183,9 @@ class Search:
         blind = [(point, _blind_to_tests(condition)) for point, condition in validated]
         is_apart = len({run_fp(condition) for _, condition in blind}) == len(blind)
         trials = blind if is_apart else validated  # the grid is one of these very rules
-        return [(point, _scored_every(self.tune.every, condition)) for point, condition in trials]
+        if (every := self.tune.every) is None:
+            return trials
+        return [(point, _with(each, "eval", every=every, final=True)) for point, each in trials]
 
     @property
     def key(self) -> str:
@@ -202,15 +204,12 @@ def _validated(condition: Condition) -> Condition:
     needs_none = isinstance(task, Surrogate) or (has_own and not condition.has_personal_scores)
     if is_written or needs_none:
         return condition
-    evaluation = condition.eval.model_copy(update={"validation": "auto"})
-    return condition.model_copy(update={"eval": evaluation})
+    return _with(condition, "eval", validation="auto")
 
 
-def _scored_every(every: int | None, condition: Condition) -> Condition:
-    if every is None:
-        return condition
-    evaluation = condition.eval.model_copy(update={"every": every, "final": True})
-    return condition.model_copy(update={"eval": evaluation})
+def _with(condition: Condition, section: str, **settings: Any) -> Condition:
+    changed = getattr(condition, section).model_copy(update=settings)
+    return condition.model_copy(update={section: changed})
 
 
 def _blind_to_tests(condition: Condition) -> Condition:
@@ -234,7 +233,7 @@ def _blind_to_tests(condition: Condition) -> Condition:
     blind: dict[str, Any] = {"target": target, "stall": None}
     if stop.rule and stop.rule_reads == "test":
         blind |= {"rule_reads": "validation"} if can_move else {"rule": None}
-    return condition.model_copy(update={"stop": stop.model_copy(update=blind)})
+    return _with(condition, "stop", **blind)
 
 
 def overwritten_differences(searches: Sequence[Search]) -> Iterator[str]:
