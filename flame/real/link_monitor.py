@@ -36,7 +36,7 @@ class LinkWatch:
         is_sane = 0 < beat.now_ns < AGES and 0 <= beat.round_trip_ns < AGES
         if is_sane and behind < self._clocks.get(beat.incarnation, AGES) - MILLISECOND:
             self._clocks[beat.incarnation] = behind
-            round_trip = beat.round_trip_ns + driver.transport.round_trip
+            round_trip = beat.round_trip_ns + driver.transport.link.gauge.round_trip
             driver.note(Connection(beat.worker, life_of(beat.incarnation), behind, round_trip))
 
     def look(self, driver: Driver, now: int) -> str | None:

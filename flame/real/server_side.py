@@ -403,7 +403,8 @@ class ServerSide:
                 driver.deliver(SERVER, PeerUp(node))
         now = monotonic_ns()
         # If this process has the slow link, the workers' packets wait at the broker.
-        for worker, incarnation, why in self._liveness.silent(now - driver.transport.backlog()):
+        heard_until = now - driver.transport.link.backlog()
+        for worker, incarnation, why in self._liveness.silent(heard_until):
             if worker in self._invitations:
                 self._liveness.suspect(worker, self._ready_wait, now)
             else:
@@ -415,7 +416,7 @@ class ServerSide:
     def _check_delivery(self, driver: Driver) -> None:
         """End the run if not even this process's echoes come back: no worker then seems silent."""
         limits = self._server.condition.limits
-        idle_s = driver.transport.idle_beats * limits.heartbeat_s
+        idle_s = driver.transport.link.gauge.idle_beats * limits.heartbeat_s
         if idle_s > limits.ready_wait_s + limits.grace_s:
             why = f"the broker has delivered nothing for {idle_s:.0f} s"
             self._crash(driver, f"{why}\nhint: look at its access list, and resume the run")

@@ -290,7 +290,7 @@ def test_a_long_download_is_shown_and_is_no_stall(peers):
 
 
 def test_nobody_is_silent_while_packets_wait_at_the_broker(peers):
-    peers.driver.transport.backlog = lambda: peers.driver.now
+    peers.driver.transport.link.backlog = lambda: peers.driver.now
     peers.stalls_until(100)
     assert not any(isinstance(each, Silent) for each in peers.reports)
 
@@ -299,7 +299,7 @@ def test_a_run_ends_if_its_broker_delivers_nothing(peers):
     """With the default limits, 135 s are between 67 and 68 heartbeats."""
     peers.driver.deliver = lambda node, event: peers.reports.append(event)
     for beats, verdicts in ((67, []), (68, ["CRASH"])):
-        peers.driver.transport.idle_beats = beats
+        peers.driver.transport.link.gauge.idle_beats = beats
         peers.side.beat(peers.driver)
         assert [each.verdict for each in peers.reports if isinstance(each, StopAsked)] == verdicts
 

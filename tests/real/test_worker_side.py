@@ -9,7 +9,7 @@ import pytest
 import flame
 from flame.core.events import ComputeDone, Received, Remembered
 from flame.core.messages import SERVER, Assign, Heartbeat, Payload, Update
-from flame.real.transport.connection_gauge import Arriving
+from flame.real.transport.connection_gauge import Arriving, Gauge
 from flame.real.transport.session import Answers
 from flame.real.worker_side import WorkerSide
 from flame.roles.client import clients
@@ -19,10 +19,11 @@ from tests.determinism.fake_process import inbound
 
 def test_an_assignment_is_reported_until_its_update_has_left_the_process() -> None:
     beats: list[Heartbeat] = []
+    link = SimpleNamespace(gauge=Gauge())
     driver: Any = SimpleNamespace(
         is_behind=True,
         compute=SimpleNamespace(computing=lambda: 0),
-        transport=SimpleNamespace(beat=beats.append, arriving=lambda _: Arriving(), round_trip=0),
+        transport=SimpleNamespace(beat=beats.append, arriving=lambda _: Arriving(), link=link),
         now=0,
     )
     side = WorkerSide("w0", "w0.0", [], lambda report: None)

@@ -174,6 +174,7 @@ class MqttTransport:
     keys: the key of each of these workers.
     mailbox_put: receives packets, called from another thread.
     hears: also subscribe to the server's heartbeats, for workers without a launcher.
+    link: the connection to the broker, which knows how busy and how slow it is.
     """
 
     run: str
@@ -188,8 +189,8 @@ class MqttTransport:
     link_of: Callable[[Wiring], MqttLink] = MqttLink
     hears: bool = False
     access: Access = ANONYMOUS
+    link: MqttLink = field(init=False)
     _topics: Topics = field(init=False)
-    _link: MqttLink = field(init=False)
     _sender: bytes = field(init=False)
     _sequence: int = 0
     _hosts: dict[str, str] = field(init=False)
@@ -209,7 +210,7 @@ class MqttTransport:
         self._heard = {worker: _Heard() for worker in self.slots}
         self._topics = Topics(self.run, self.access.user)
         self._sender = chunks.sender_of(self.run, self.name, self.incarnation)
-        self._link = self.link_of(self._wiring())
+        self.link = self.link_of(self._wiring())
 
     @property
     def nodes(self) -> Sequence[str]:
@@ -266,7 +267,7 @@ class MqttTransport:
 
         Raises TransportError after `timeout_s`, with host, port and remedy.
         """
-        self._link.connect(timeout_s)
+        self.link.connect(timeout_s)
 
     # --- outgoing ---
 
@@ -290,11 +291,11 @@ class MqttTransport:
         worker = self._hosts[to] if self._aggregates else self.name
         topic = self._topics.of("to" if self._aggregates else "from", worker)
         pieces = self._split(packed, nbytes, self._sequence)
-        self._link.publish(topic, (seal(piece, self.keys[worker], topic) for piece in pieces))
+        self.link.publish(topic, (seal(piece, self.keys[worker], topic) for piece in pieces))
 
     def _split(self, packed: Sequence[Buffer], nbytes: int, sequence: int) -> Iterator[bytes]:
         """Yield chunks of a size that suits the link as it is when their turn comes."""
-        size = min(self.limits.chunk_bytes, self._link.gauge.packet_bytes(nbytes))
+        size = min(self.limits.chunk_bytes, self.link.gauge.packet_bytes(nbytes))
         yield from chunks.split(packed, self._sender, sequence, size)
 
     def _find_sent(self, to: str, tensors: dict[str, Tensor]) -> int:
@@ -313,11 +314,6 @@ class MqttTransport:
     def repeat_tensors(self) -> None:
         """Send all tensors again with the next messages, as earlier ones may have been lost."""
         self._sent.clear()
-
-    @property
-    def is_sending(self) -> bool:
-        """Whether messages still wait for the broker."""
-        return self._link.is_sending
 
     def announce(self, presences: Sequence[Presence]) -> None:
         """Publish, retained, the clients of this worker."""
@@ -340,7 +336,7 @@ class MqttTransport:
         frame = self._frame(
             kind, worker or self.name, self._envelope(self.name), [codec.pieces(heartbeat)]
         )
-        return self._link.hint(self._topics.of(kind, worker or self.name), frame)
+        return self.link.hint(self._topics.of(kind, worker or self.name), frame)
 
     def end(self, end: End) -> None:
         """Publish, retained, that the run is over."""
@@ -375,13 +371,13 @@ class MqttTransport:
         """
         presences = {self._topics.of("presence", worker) for worker in self.slots}
         for topic in sorted(presences | self._retained.keys()):
-            self._link.publish(topic, [b""], retain=True)
+            self.link.publish(topic, [b""], retain=True)
         self._retained.clear()
-        return self._link.flush(timeout_s)
+        return self.link.flush(timeout_s)
 
     def close(self, timeout_s: float = 5.0) -> None:
         """Disconnect without triggering the last will, and make the broker forget this process."""
-        self._link.close(timeout_s)
+        self.link.close(timeout_s)
 
     def _retain(
         self,
@@ -396,7 +392,7 @@ class MqttTransport:
 
     def _publish_retained(self, topic: str, frame: Callable[[], bytes]) -> None:
         self._retained[topic] = frame
-        self._link.publish(topic, [frame()], retain=True)
+        self.link.publish(topic, [frame()], retain=True)
 
     def _envelope(self, src: str, dst: str = "", nodes: Sequence[str] = ()) -> Envelope:
         receiver = self._heard[self._hosts[dst]].life if dst in self._hosts else ""
@@ -417,20 +413,6 @@ class MqttTransport:
 
     # --- incoming ---
 
-    @property
-    def round_trip(self) -> int:
-        """The shortest time that the broker took to answer, in ns."""
-        return self._link.gauge.round_trip
-
-    @property
-    def idle_beats(self) -> int:
-        """How many heartbeats have passed since anything moved through the broker."""
-        return self._link.gauge.idle_beats
-
-    def backlog(self) -> int:
-        """Return the most ns that a packet for this process may have waited at the broker."""
-        return self._link.backlog()
-
     def last_packets(self) -> Iterator[tuple[str, str, int]]:
         """Yield each worker, its incarnation, and when the last chunk of a message came from it."""
         for worker, heard in self._heard.items():
@@ -442,7 +424,7 @@ class MqttTransport:
         heard = self._heard[worker]
         done, total = heard.parts.progress(heard.last[:2])
         # Only a worker knows whom half a packet is from.
-        return Arriving(done + (0 if self._aggregates else self._link.gauge.partial), total)
+        return Arriving(done + (0 if self._aggregates else self.link.gauge.partial), total)
 
     def open(self, mail: Raw) -> Inbound | Refused | None:
         """Decode a packet. Returns None if more chunks are needed, or if it is a duplicate or a

@@ -139,7 +139,7 @@ class Loopback:
         self.hub.restart()
 
     def cut(self, peer: Peer) -> None:
-        link = peer.transport._link
+        link = peer.transport.link
         assert isinstance(link, LoopbackLink)
         link.lose("cut")
         link.regain()
@@ -150,7 +150,7 @@ class Loopback:
         worker = connect(self, run, name, {name: nodes})
         worker.transport.announce(worker.presences())
         announced()
-        link = worker.transport._link
+        link = worker.transport.link
         assert isinstance(link, LoopbackLink)
         link.die()
 
@@ -185,7 +185,7 @@ class Mqtt:
         self.broker.restart(EVENT_S)
 
     def cut(self, peer: Peer) -> None:
-        link = peer.transport._link
+        link = peer.transport.link
         assert isinstance(link, MqttLink)
         connection = link._client.socket()
         assert connection is not None

@@ -241,7 +241,7 @@ def test_an_server_that_starts_late_sees_earlier_workers(bench: Bench) -> None:
     for name, nodes in slots.items():
         worker = bench.worker(name, nodes)
         worker.transport.announce(worker.presences())
-        assert worker.transport._link.flush(EVENT_S)
+        assert worker.transport.link.flush(EVENT_S)
     server = bench.server(slots)
     got = {inbound.src: inbound for inbound in (server.inbound("presence") for _ in range(2))}
     assert {name: inbound.nodes for name, inbound in got.items()} == {
@@ -254,7 +254,7 @@ def test_an_server_that_starts_late_sees_earlier_workers(bench: Bench) -> None:
 def test_a_worker_does_not_receive_the_presence_of_others(bench: Bench) -> None:
     first = bench.worker()
     first.transport.announce(first.presences())
-    assert first.transport._link.flush(EVENT_S)
+    assert first.transport.link.flush(EVENT_S)
     second = bench.worker("w1", ("t9",))
     send(bench.server({"w1": ("t9",)}), "t9", assign(1))
     second.inbound()
@@ -300,7 +300,7 @@ def test_clear_leaves_nothing_retained(bench: Bench) -> None:
         worker.transport.announce(worker.presences())
         server.inbound("presence")
     server.transport.end(End("COMPLETED"))
-    assert server.transport._link.flush(EVENT_S)
+    assert server.transport.link.flush(EVENT_S)
     assert len(retained(bench.arm, bench.run)) == 2 * len(slots)
     assert server.transport.clear()
     assert retained(bench.arm, bench.run) == set()
