@@ -43,7 +43,7 @@ from flame.real.control_messages import (
     WorkerLost,
     WorkerRestarted,
 )
-from flame.real.driver import Driver, Pending
+from flame.real.driver import Driver, Pending, Side
 from flame.real.link_monitor import LinkWatch, Liveness
 from flame.real.transport.connection_gauge import Arriving
 from flame.real.transport.invitations import Invitation
@@ -79,7 +79,7 @@ class ServerSnapshot:
     waited: int
 
 
-class ServerSide:
+class ServerSide(Side):
     """Presence, delivery and liveness around the server.
 
     workers: the clients of each worker.
