@@ -197,9 +197,10 @@ def _open_learner(
         say(note)
     learner.use_work(work_from_text(invitation.work) if invitation.work else None)
     mine = presence(name, "", Profile(name, 0), learner.facts, code_digest())
-    if (different := invitation.difference(mine)) is not None:
+    if mine.data != invitation.data:
         raise ConfigError(
-            f"`{spec.run.name}` can't be joined: {different}",
+            f"`{spec.run.name}` can't be joined: its data digest is {invitation.data}, but here it"
+            f" is {mine.data}",
             "prepare the same data and model on both hosts: `flame data prepare`; data or frozen"
             " weights that a task computes may differ on another processor, so use files",
         )

@@ -21,7 +21,6 @@ import orjson
 from blake3 import blake3
 from pydantic import TypeAdapter, ValidationError
 
-from flame.core.messages import Presence
 from flame.real.transport.packet_seals import KEY_BYTES, seal, unseal
 from flame.real.transport.topics import Topics
 
@@ -183,16 +182,3 @@ class Invitation:
             fault = error.errors()[0]
             place = ".".join(map(str, fault["loc"]))
             raise BadInvitation(f"it can't be read: `{place}`: {fault['msg']}") from None
-
-    def difference(self, mine: Presence) -> str | None:
-        """Say which digest of a worker differs from the run's; None if none does but `init`."""
-        pairs = (
-            ("code", self.code, mine.code),
-            ("data", self.data, mine.data),
-        )
-        wrong = [
-            f"its {what} digest is {theirs}, but here it is {own}"
-            for what, theirs, own in pairs
-            if theirs != own
-        ]
-        return wrong[0] if wrong else None
