@@ -72,9 +72,10 @@ class ProcessSpec:
             f"w{number}": list(nodes[number::workers]) for number in range(min(workers, len(nodes)))
         }
 
-    def remote(self) -> list[str]:
-        """Return the workers that join from other hosts and have clients."""
-        return [name for name in self.world.joining if name in self.slots()]
+    def remote(self) -> dict[str, list[str]]:
+        """Return the clients of each worker that joins from another host and has any."""
+        joining = self.world.joining
+        return {name: nodes for name, nodes in self.slots().items() if name in joining}
 
 
 def serve(
@@ -127,7 +128,7 @@ def serve(
         compute,
         run_files.journal,
         run_files.sink,
-        heartbeat(condition),
+        seconds(condition.limits.heartbeat_s),
         waits=world.wait,
     )
     for node in nodes:
@@ -180,8 +181,3 @@ def close(run_files: RunFiles, node: str, driver: Driver, learner: Learner) -> N
         node, driver.now, None, StepTiming("loop", in_seconds(driver.now), learner.counts())
     )
     run_files.close()
-
-
-def heartbeat(condition: Condition) -> int:
-    """Return the ns between two heartbeats."""
-    return seconds(condition.limits.heartbeat_s)

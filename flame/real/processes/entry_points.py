@@ -22,7 +22,7 @@ from flame.config.fingerprint import condition_fp, run_fp
 from flame.config.fleet.faults import FaultModel
 from flame.core.device_profile import Profile
 from flame.core.messages import SERVER, Presence
-from flame.core.time import in_seconds
+from flame.core.time import in_seconds, seconds
 from flame.fleet.message_costs import FormCounter
 from flame.hardware.counted_work import CountedWork, LoopCounts
 from flame.launch.preflight.fault_schedule import plan_of
@@ -30,7 +30,7 @@ from flame.launch.preflight.trial.work_counts import form_counter
 from flame.real.client_state_store import Memories
 from flame.real.control_messages import Crashed, Finish, Founded, Orphaned
 from flame.real.driver import Driver
-from flame.real.processes.client_host import ProcessSpec, close, heartbeat, serve, transport_of
+from flame.real.processes.client_host import ProcessSpec, close, serve, transport_of
 from flame.real.processes.initial_weights import serving
 from flame.real.server_side import ServerSide, ServerSnapshot
 from flame.real.transport.fault_injection import FaultyNetwork
@@ -118,7 +118,7 @@ def server_main(spec: ProcessSpec, pipe: PipeEnd) -> None:
             compute,
             run_files.journal,
             run_files.sink,
-            heartbeat(condition),
+            seconds(condition.limits.heartbeat_s),
             FaultyNetwork(FaultModel(plan, condition.nodes, condition.seed) if plan else None),
             waits=spec.world.wait,
         )

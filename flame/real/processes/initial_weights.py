@@ -43,7 +43,7 @@ def serving(
                 if worker := channel.serve(source):
                     put(Fetching(worker, source.last.start, source.last.size))
 
-    with Channel(spec, "weights", ["fetch"], spec.remote()) as channel:
+    with Channel(spec, "weights", ["fetch"], [*spec.remote()]) as channel:
         Thread(target=serve, args=(channel,), name="weights", daemon=True).start()
         try:
             yield

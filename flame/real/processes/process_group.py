@@ -16,7 +16,6 @@ from flame.core.messages import SERVER
 from flame.real.control_messages import Founded
 from flame.real.processes.client_host import ProcessSpec
 from flame.real.processes.entry_points import server_main, worker_main
-from flame.real.transport.packet_seals import write_key
 from flame.real.transport.session import incarnation_of
 from flame.runtime.compute.executors import fork_server, without_main
 from flame.system.processes import CAN_FORK, PipeEnd, end_group, is_group_alive
@@ -124,16 +123,6 @@ class ProcessGroup:
         self.children[name] = Child(name, nodes, process, mine)
         if self.spec.group == 0 and process.pid is not None and _has_group(mine, self._wait_s):
             self.spec = replace(self.spec, group=process.pid)
-
-    def remote(self) -> dict[str, list[str]]:
-        """Return the workers that are started on other hosts, with their clients."""
-        return {
-            name: nodes for name, nodes in self.spec.slots().items() if name in self.spec.remote()
-        }
-
-    def key(self, worker: str) -> str:
-        """Return the text with which a worker on another host proves who it is."""
-        return write_key(worker, self.spec.keys[worker])
 
     def kill(self, name: str) -> None:
         self.children[name].process.kill()

@@ -26,7 +26,6 @@ from typing import Any
 
 import psutil
 
-from flame.config.condition import Condition
 from flame.config.fleet.faults import BROKER
 from flame.core.messages import SERVER
 from flame.core.time import in_seconds
@@ -51,7 +50,7 @@ from flame.real.control_messages import (
 from flame.real.processes.process_group import Child, ProcessGroup
 from flame.real.processes.record_collection import collect_records
 from flame.real.processes.worker_invites import Inviter
-from flame.real.transport.packet_seals import KEY
+from flame.real.transport.packet_seals import KEY, write_key
 from flame.runtime.storage.checkpoint import NAME as CHECKPOINT
 from flame.store.rundir import RunDir
 from flame.system.processes import PipeEnd
@@ -97,8 +96,6 @@ class RunMonitor:
         self,
         fleet: ProcessGroup,
         broker: Broker,
-        run: Path,
-        condition: Condition,
         ui: Ui,
         wanted: StopRequest,
         kills: list[tuple[float, str]],
@@ -106,7 +103,7 @@ class RunMonitor:
     ) -> None:
         self._fleet, self._caller = fleet, caller
         self._broker = broker
-        self._run = run
+        self._run, condition = fleet.spec.run, fleet.spec.condition
         self._ui = ui
         self._wanted, self._kills = wanted, kills
         self._origin: float | None = None
@@ -140,7 +137,7 @@ class RunMonitor:
     def _invite(self) -> None:
         """Say which workers are called, and show how to start each other one on its host."""
         called = self._caller.names
-        uncalled = [worker for worker in self._fleet.remote() if worker not in called]
+        uncalled = [worker for worker in self._fleet.spec.remote() if worker not in called]
         if called:
             names = ", ".join(f"{name} ({slot})" for slot, name in called.items())
             inform(f"calling {names}")
@@ -159,7 +156,8 @@ class RunMonitor:
         words = " ".join(f"{flag} {shell_word(value)}" for flag, value in flags)
         where = f"{self._broker.host}:{self._broker.port} {words}"
         for worker in uncalled:
-            command = f"{KEY}={self._fleet.key(worker)} flame worker --join {where}"
+            key = write_key(worker, self._fleet.spec.keys[worker])
+            command = f"{KEY}={key} flame worker --join {where}"
             tell(Notice(f"waiting for {worker} to join: {command}", topic="key"))
 
     def _over(self) -> bool:
@@ -220,7 +218,7 @@ class RunMonitor:
             case EvaluationReleased(record):
                 self._ui.scored(record.score, record.loss)
                 self._ui.evaluated(record)
-            case Silent(worker, incarnation, why) if worker in self._fleet.remote():
+            case Silent(worker, incarnation, why) if worker in self._fleet.spec.remote():
                 self._on_silence(worker, incarnation, why)
             case Silent(worker, incarnation, why) if incarnation in (
                 None,
@@ -249,9 +247,8 @@ class RunMonitor:
             inform(f"`{worker}` is silent ({why}); it may join again with the same command")
         else:
             inform(f"`{worker}` hasn't joined again; its clients are lost")
-            self._server.tell(
-                WorkerLost(worker, self._fleet.remote()[worker], f"{why}, and it didn't join again")
-            )
+            nodes = self._fleet.spec.remote()[worker]
+            self._server.tell(WorkerLost(worker, nodes, f"{why}, and it didn't join again"))
 
     def _on_death(self, child: Child) -> None:
         """Handle the end of a process, after reading its last messages and the server's."""
