@@ -71,8 +71,6 @@ class Founded:
 class Ready:
     """Child to launcher: it is connected (worker), or its main loop has begun (server)."""
 
-    name: str
-
 
 @dataclass(slots=True)
 class Closed:
@@ -132,7 +130,6 @@ class Ended:
     verdict: str
     reason: str
     now: int
-    steps: int
     remote: tuple[str, ...] = ()
     away: tuple[str, ...] = ()
 

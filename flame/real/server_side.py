@@ -132,7 +132,7 @@ class ServerSide(Side):
 
     def begin(self, driver: Driver) -> None:
         """Wait for the clients, for a limited time."""
-        self._report(Ready(SERVER))
+        self._report(Ready())
         for worker in self._invitations:
             self._invite(driver, worker, self._lives)
         driver.after(self._ready_wait, lambda: self._give_up(driver))
@@ -515,6 +515,6 @@ class ServerSide(Side):
         there = tuple(worker for worker in self._invitations if worker not in self._absent)
         counted_on = self._present.keys() - self._lost
         away = tuple(worker for worker in self._absent if counted_on & {*self._workers[worker]})
-        self._report(Ended(stop.verdict, stop.reason, driver.now, driver.journal.seq, there, away))
+        self._report(Ended(stop.verdict, stop.reason, driver.now, there, away))
         driver.transport.end(End(stop.reason))
         driver.end(stop)
