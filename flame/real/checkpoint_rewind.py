@@ -7,15 +7,12 @@ a worker.
 """
 
 import os
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import orjson
 
 from flame.core.messages import SERVER
-
-Later = Callable[[dict[str, Any]], bool]
 
 
 def rewind(run: Path, now: int, newest: int) -> int:
@@ -24,42 +21,33 @@ def rewind(run: Path, now: int, newest: int) -> int:
     Returns how many incarnations the workers had.
     """
     lives = 0
-    for folder, later in (
-        ("telemetry", _is_later(now, newest)),
-        ("journal", _stepped_later(now, newest)),
-    ):
+    for folder in ("telemetry", "journal"):
         for path in (run / folder).glob("*.jsonl"):
             worker, _, life = path.stem.rpartition("-")
             if worker != SERVER:
-                _truncate(path, later)
+                _truncate(path, now, newest)
                 lives = max(lives, int(life) + 1)
     return lives
 
 
-def _truncate(path: Path, later: Later) -> None:
+def _truncate(path: Path, now: int, newest: int) -> None:
     """Truncate a file before the first line that is later or incomplete."""
     size = 0
     with path.open("rb") as file:
         for line in file:
             # After a loss of power, the end of a file may be zeros.
-            if not line.endswith(b"\n") or b"\0" in line or later(orjson.loads(line)):
+            is_whole = line.endswith(b"\n") and b"\0" not in line
+            if not is_whole or _is_later(orjson.loads(line), now, newest):
                 break
             size += len(line)
     os.truncate(path, size)
 
 
-def _is_later(now: int, newest: int) -> Later:
-    return lambda line: line["t_ns"] > now or line["record"].get("id", 0) > newest
-
-
-def _stepped_later(now: int, newest: int) -> Later:
-    def later(line: dict[str, Any]) -> bool:
-        step = line.get("step")
-        if step is None:
-            return False
-        event = step["event"]
-        return bool(
-            step["now"] > now or event.get("job", event.get("msg", {}).get("id", 0)) > newest
-        )
-
-    return later
+def _is_later(line: dict[str, Any], now: int, newest: int) -> bool:
+    """line: a record of the telemetry, or the header or a step of a journal."""
+    if "record" in line:
+        return bool(line["t_ns"] > now or line["record"].get("id", 0) > newest)
+    if (step := line.get("step")) is None:
+        return False
+    event = step["event"]
+    return bool(step["now"] > now or event.get("job", event.get("msg", {}).get("id", 0)) > newest)
