@@ -91,7 +91,8 @@ class Telemetry:
             if file.is_file() and file.stat().st_size > SMALL_BYTES:
                 return _read_parquet(file, kind, names)
             cache = FrameCache(schema(kind))
-            cache.put(_read_parquet(file, kind, ()))
+            if is_file(file):  # a kind without records has none
+                cache.put(_read_parquet(file, kind, ()))
             self._caches[kind] = cache
         self.load(kind)
         return self._caches[kind].take(*names)
@@ -174,11 +175,6 @@ def _is_compacted(path: Path, files: list[Path]) -> bool:
         raise TelemetryError(f"`{file}` was changed; use a good copy of the run") from None
 
 
-@cache
-def _without_records(kind: str) -> pl.DataFrame:
-    return pl.DataFrame(schema=schema(kind))
-
-
 def _completed(kind: str, stored: pl.DataFrame) -> pl.DataFrame:
     """Most older runs only lack some columns, which needs no query."""
     wanted, types = schema(kind), stored.schema
@@ -190,14 +186,11 @@ def _completed(kind: str, stored: pl.DataFrame) -> pl.DataFrame:
 
 
 def _read_parquet(file: Path, kind: str, names: tuple[str, ...]) -> pl.DataFrame:
-    wanted = [*(names or schema(kind))]
-    if not is_file(file):
-        return _without_records(kind)[wanted] if names else _without_records(kind)
     try:
         if not names:
             stored = pl.read_parquet(file, glob=False)
             return stored if stored.schema == schema(kind) else _completed(kind, stored)
-        return complete(kind, pl.scan_parquet(file, glob=False)).select(wanted).collect()
+        return complete(kind, pl.scan_parquet(file, glob=False)).select(names).collect()
     except pl.exceptions.ComputeError, pl.exceptions.InvalidOperationError, OSError:
         raise TelemetryError(f"`{file}` is corrupt; use a good copy of the run") from None
 
