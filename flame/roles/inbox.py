@@ -23,7 +23,7 @@ limit is one nanosecond late, so that an update at the very end still counts.
 from heapq import heappop, heappush
 from typing import Any, Literal
 
-from flame.core.effects import CancelTimer, Effect
+from flame.core.effects import CancelTimer, Effect, SetTimer
 from flame.core.events import TimerKey
 
 ANSWER, STOP, FAULT, JOIN, EVAL, TIMER, UPDATE, DEADLINE = range(-1, 7)
@@ -108,6 +108,11 @@ class Inbox:
         """Remove an entry without releasing it. Raises KeyError if the inbox doesn't have it."""
         del self._due[handle]
         self._arrived.pop(handle, None)
+
+    def set_timer(self, key: Key) -> Effect:
+        """Add the entry of a timer. Returns the effect that starts the timer."""
+        self.expect(key)
+        return SetTimer(key, key[0])
 
     def cancel(self, handle: Handle) -> list[Effect]:
         """Remove the entry of a timer, if there is one. Returns the effect that stops the timer."""

@@ -18,7 +18,7 @@ replies, or if steps use 300 times as many replies without a round.
 from flame.config.condition import Condition
 from flame.config.rounds import step_misfit
 from flame.core.computations import Call
-from flame.core.effects import Effect, Emit, SetTimer
+from flame.core.effects import Effect, Emit
 from flame.core.rng import derive
 from flame.core.time import in_seconds
 from flame.methods.algorithm.jobs import Job
@@ -217,8 +217,7 @@ class Scheduling:
     def _set_timer(self, stamp: int) -> Effect:
         self._timers_set += 1
         key = self._timers[self._timers_set] = (stamp, DEADLINE, OWN, self._timers_set)
-        self._inbox.expect(key)
-        return SetTimer(key, stamp)
+        return self._inbox.set_timer(key)
 
     def _records(
         self,

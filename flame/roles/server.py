@@ -30,7 +30,7 @@ from typing import Any
 from flame.config.condition import Condition
 from flame.config.rounds import frees_client_at_arrival, frees_slot_at_arrival
 from flame.core.computations import Asked, CombineResult, Evaluated
-from flame.core.effects import Effect, SetTimer, Stop
+from flame.core.effects import Effect, Stop
 from flame.core.events import (
     ComputeDone,
     ComputeFailed,
@@ -351,8 +351,8 @@ class ServerRole(ServerParts):
         self.phase = RUNNING
         self.membership.plan()
         if self.condition.stop.runtime_s is not None:
-            self.inbox.expect(key := (seconds(self.condition.stop.runtime_s) + 1, STOP, OWN, 0))
-            self.out.append(SetTimer(key, key[0]))
+            key = seconds(self.condition.stop.runtime_s) + 1, STOP, OWN, 0
+            self.out.append(self.inbox.set_timer(key))
         self.membership.begin()
         self._open_cycle()
         if self.model.is_combined:

@@ -10,7 +10,7 @@ from bench.faults.planted_bugs import PLANTED, ROOT, Bug, read_file
 from flame.config.baselines import shipped_baselines
 from flame.policies.rate.constant import Constant
 from flame.roles.active_policies import ActivePolicies
-from flame.roles.dispatcher import Dispatcher
+from flame.roles.inbox import Inbox
 from flame.store.flame_code import todays_code
 from flame.store.provenance import Origin
 from flame.store.rundir import RunDir
@@ -57,14 +57,12 @@ def test_the_earliest_difference_comes_first(kind, where, change, named, good, j
 @pytest.mark.usefixtures("real_replay")
 def test_a_timer_is_found_before_any_record_differs(tmp_path, monkeypatch):
     condition = flame.Condition(**SHAPE, availability={"abandon_s": 3.0})
-    set_timer = Dispatcher._set_timer
+    set_timer = Inbox.set_timer
     with writing_every_step():
         clean = flame.run(condition, runs=tmp_path).path
         with monkeypatch.context() as patch:
             patch.setattr(
-                Dispatcher,
-                "_set_timer",
-                lambda self, key, effects: set_timer(self, (key[0] + 10**8, *key[1:]), effects),
+                Inbox, "set_timer", lambda self, key: set_timer(self, (key[0] + 10**8, *key[1:]))
             )
             late = flame.run(condition, runs=tmp_path).path
     first = explain(sides(late, clean)).first
