@@ -104,18 +104,14 @@ class Costs:
         once = _count(self._method.extra_cost(samples)) + _count(further or Cost(0))
         return units * _count(unit) + once
 
-    def evaluation_passes(self, samples: int, rows: int | None) -> int:
-        """Return the passes for the loss on `rows` of a client's samples; None for all."""
-        batch_size = getattr(self._method, "batch_size", None) or max(samples, 1)
-        return ceil(min(samples, rows or samples) / batch_size)
-
     def charge_poll(self, device: Profile, rows: int | None, trip: Trip, stamp: int) -> PollAnswer:
         """Let a candidate spend what it takes to download the model, and to evaluate it."""
         node, samples = device.node, min(device.samples, rows or device.samples)
         network, size, mbit = self.networks[node], trip.down_bytes, trip.terms.down_mbit
         down_ns = network.down(0) + transfer_ns(size, mbit) if mbit else network.down(size)
         activity = BusyTime(down_ns, trip.work_ns, network.up(0))
-        passes = self.evaluation_passes(device.samples, rows)
+        batch_size = getattr(self._method, "batch_size", None) or max(device.samples, 1)
+        passes = ceil(samples / batch_size)
         watts = self.spending.recorded_watts(node, trip.terms)
         answer = PollAnswer(node, activity.spans_from(stamp), passes, None, watts, size)
         self.spending.ask(answer, samples)

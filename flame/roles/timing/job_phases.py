@@ -107,8 +107,3 @@ class BusyTime(NamedTuple):
         sending = Span("sending", done, done + self.sending_ns)
         spans = Span("receiving", stamp, start), Span("computing", start, done), sending
         return with_pauses(spans, stamp, sending.end_ns)
-
-
-def elapsed(span: range, until: int) -> int:
-    """Return how much of a span of stamps lies before `until`."""
-    return max(0, min(span.stop, until) - span.start)

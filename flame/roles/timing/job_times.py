@@ -14,7 +14,7 @@ from flame.core.job_phases import Span, cut_at, ns_by_phase, while_online, with_
 from flame.core.link_trace import even_parts
 from flame.core.time import seconds
 from flame.fleet.work_durations import own_networks, traces_of_links
-from flame.roles.timing.job_phases import NO_LEGS, BusyTime, JobPhases, Trip, elapsed
+from flame.roles.timing.job_phases import NO_LEGS, BusyTime, JobPhases, Trip
 
 
 class SentJob(Protocol):
@@ -72,11 +72,15 @@ class JobTimes:
             return None
         return upload_cut_at(self._traces[node], start + work_ns, legs.up)
 
-    def sent_ns(self, row: SentJob, length: int, until: int) -> int:
-        """Return how much of the last `length` ns of a row's way up is done at a stamp."""
-        return elapsed(self._sending(row, length), until)
+    def share_sent(self, row: SentJob, until: int) -> float:
+        """Return how much of a row's upload is done at a stamp."""
+        if not row.legs.sending_ns:
+            return until >= row.due
+        sending = self._sending(row)
+        return max(0, min(sending.stop, until) - sending.start) / row.legs.sending_ns
 
-    def _sending(self, row: SentJob, length: int) -> range:
+    def _sending(self, row: SentJob) -> range:
+        length = row.legs.sending_ns
         if (cut := self._upload_cut_at(row.node, row.stamp, row.legs)) is not None:
             return range(self.on_time(row) - length, cut)
         return range(row.due - length, row.due)
@@ -119,7 +123,7 @@ class JobTimes:
         """Return what a row's client does until its update arrives, unless it is cancelled."""
         if row.spans is None:
             legs, start = row.legs, row.stamp + row.legs.down
-            receiving, sending = row.receiving, self._sending(row, legs.sending_ns)
+            receiving, sending = row.receiving, self._sending(row)
             crashed = legs.faulted.crashed if legs.faulted else ()
             trace = None if self._offline == "continue" else self._traces.get(row.node)
             busy = [Span("receiving", receiving.start, receiving.stop)]
