@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack
 from functools import partial
 from statistics import median
 
@@ -26,7 +26,9 @@ FEWEST_TIMES, ENOUGH_S = 2, 0.1
 
 def time_benchmark(threads: int) -> list[TimedStep]:
     """Return the training step and the forward pass of each benchmark model, with their times."""
-    with seeded(0), _with_threads(threads):
+    with seeded(0), ExitStack() as undo:
+        undo.callback(torch.set_num_threads, torch.get_num_threads())
+        torch.set_num_threads(threads)
         calls = [*_benchmark_calls()]
         seconds = median_seconds([call for _, _, call in calls])
         return [
@@ -83,13 +85,3 @@ def seconds_of(step: Callable[[], object]) -> float:
         step()
         times.append(clock() - began)
     return median(times)
-
-
-@contextmanager
-def _with_threads(threads: int) -> Iterator[None]:
-    before = torch.get_num_threads()
-    torch.set_num_threads(threads)
-    try:
-        yield
-    finally:
-        torch.set_num_threads(before)

@@ -127,10 +127,6 @@ class OwnLoops:
     def _takes_steps(self) -> bool:
         return isinstance(self.copy.condition.method, LocalSgd)
 
-    @property
-    def _reports_effort(self) -> bool:
-        return self.copy.condition.method._calls_fit
-
     def _kinds(
         self,
         costs: ClientCosts,
@@ -215,7 +211,7 @@ class OwnLoops:
             loop = LoopCounts(shape.fitted(counts, copy.by_table(shape, batches), len(batches)))
         else:
             loop = self._in_parts(counts, one_step.counts, work, batches, plain)
-        pace = jobs.pace() if self._reports_effort else None
+        pace = jobs.pace() if method._calls_fit else None
         return replace(loop, bytes_per_sample=growth, pace=pace, undeclared=undeclared)
 
     def _growth(

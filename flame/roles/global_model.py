@@ -31,7 +31,6 @@ from flame.policies.server_opt import Sgd, StepView
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.cycle import AcceptedUpload, Cycle, as_drawn
 from flame.roles.roster import Assignment
-from flame.roles.updates.digests import memory_digest
 from flame.vectors import Layout, Vector, distance, finite, norm, tensor, vector
 
 TAKE_ALL = Sgd(lr=1.0)
@@ -77,10 +76,6 @@ class GlobalModel:
         self.rate_watch = RateWatch()
         is_mean = acting_type(condition.aggregate) == "mean"
         self._has_spots = is_mean and acting_type(self._method) in BUILT_IN
-
-    @property
-    def memory_digest(self) -> str | None:
-        return memory_digest(self.state or self.memory)
 
     def spot(self, delta: Vector, at: Progress) -> float | None:
         """Return one value of an update, with which `flame check` verifies the aggregation."""

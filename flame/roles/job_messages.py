@@ -316,17 +316,3 @@ def _needs_changes(condition: Condition) -> str | None:
             if isinstance(rule, NEff | Plateau | Variance):
                 return f"`commit: {rule.type}`"
     return None
-
-
-def message_builder_of(
-    condition: Condition,
-    model: GlobalModel,
-    uploads: Uploads,
-    workloads: Workloads,
-    facts: Facts,
-    spending: Spending,
-) -> MessageBuilder:
-    if isinstance(uploads, Wire):
-        return AlgorithmMessageBuilder(condition, model, uploads, workloads, facts, spending)
-    pooled = sum(facts.samples.values()) if condition.method.pools_samples else None
-    return MessageBuilder(condition, model, uploads, workloads, pooled)

@@ -9,6 +9,7 @@ from flame.core.time import seconds
 from flame.fleet.availability import first_states, unfolding_traces
 from flame.fleet.work_durations import Workloads, profiles
 from flame.methods.algorithm import Scheduler
+from flame.methods.algorithm.wire_format import Wire
 from flame.roles.accountant import accountant_of
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.candidates.known_availability import KnownAvailability
@@ -20,7 +21,7 @@ from flame.roles.dispatcher import Dispatcher
 from flame.roles.evaluations import Evaluations
 from flame.roles.global_model import GlobalModel
 from flame.roles.inbox import Inbox
-from flame.roles.job_messages import AlgorithmMessageBuilder, message_builder_of
+from flame.roles.job_messages import AlgorithmMessageBuilder, MessageBuilder
 from flame.roles.membership import Membership
 from flame.roles.recorder import DecisionRecorder
 from flame.roles.roster import Roster
@@ -72,9 +73,13 @@ class ServerParts:
             workloads, roster, watts, uploads.max_bytes(), detailed=detailed
         )
         belief.rule = rule_of(condition, facts, spending.watts(condition.nodes[0]))
-        self.orders = orders = message_builder_of(
-            condition, model, uploads, workloads, facts, spending
-        )
+        orders: MessageBuilder
+        if isinstance(uploads, Wire):
+            orders = AlgorithmMessageBuilder(condition, model, uploads, workloads, facts, spending)
+        else:
+            pooled = sum(facts.samples.values()) if condition.method.pools_samples else None
+            orders = MessageBuilder(condition, model, uploads, workloads, pooled)
+        self.orders: MessageBuilder = orders
         costs = Costs(condition, model_bytes, uploads.max_bytes(), workloads, spending)
         timetable = Timetable(condition, roster, cycle)
         self.settlement = Settlement(condition, state, timetable, workloads, costs, facts)
