@@ -7,7 +7,7 @@ from flame.launch.preflight.preparation import PreparedRun
 from flame.methods.algorithm import Algorithm
 from flame.roles.stop_rules import divergence
 from flame.runtime.compute.learner import Learner
-from flame.runtime.compute.learner_setup import open_learner
+from flame.runtime.compute.learner_setup import opener_for
 from flame.runtime.storage.trained_model import NAME as MODEL
 from flame.runtime.storage.trained_model import SERVER_STATE, read_weights
 from flame.store.files.counted_work import read_work
@@ -63,11 +63,6 @@ def _new_learner(path: Path, prepared: PreparedRun) -> Learner:
     # The toy makes as many test rows as it is asked for.
     rows = max(condition.eval.rows or 0, EVAL_ROWS) if isinstance(condition.task, Toy) else None
     rows = rows if condition.eval.final else condition.eval.rows
-    return open_learner(
-        condition.model_copy(update={"eval": condition.eval.model_copy(update={"rows": rows})}),
-        prefix_cache=False,
-        device=world.device,
-        hosted=(),
-        work=read_work(path, is_counted=condition.counts_work),
-        matmul_precision=world.matmul_precision,
-    )
+    scored = condition.model_copy(update={"eval": condition.eval.model_copy(update={"rows": rows})})
+    work = read_work(path, is_counted=condition.counts_work)
+    return opener_for(scored, world, work)(prefix_cache=False, hosted=())

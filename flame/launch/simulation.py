@@ -22,7 +22,7 @@ from flame.roles.server import ServerRole
 from flame.runtime.compute.executor_lookup import executor_class
 from flame.runtime.compute.executors import Executor
 from flame.runtime.compute.learner import Learner
-from flame.runtime.compute.learner_setup import open_learner
+from flame.runtime.compute.learner_setup import opener_for
 from flame.runtime.compute.pool_size import combining_here, local_executor
 from flame.runtime.compute.ray_executor import Ray, inputs_of
 from flame.runtime.compute.stacked_clients import why_alone
@@ -178,14 +178,7 @@ def _record_host(path: Path, here: Learner, name: str, host: Host, fallbacks: li
 
 def executor_of(path: Path, condition: Condition, world: World, learner: Learner) -> Executor:
     """Return the executor that computes a simulation's jobs, as its world chooses."""
-    make = partial(
-        open_learner,
-        condition,
-        prefix_cache=world.prefix_cache,
-        device=world.device,
-        work=learner.facts.work,
-        matmul_precision=world.matmul_precision,
-    )
+    make = opener_for(condition, world, learner.facts.work)
     if world.executor == "stacked" and (why := why_alone(condition, learner, world.allow_rounding)):
         inform(f"`--executor stacked` is off: {why}")
     elif world.executor not in (None, "stacked") and not learner.task.is_repeatable:

@@ -9,6 +9,7 @@ from time import perf_counter
 import numpy as np
 
 from flame.config.condition import Condition
+from flame.config.world import World
 from flame.errors import ConfigError
 from flame.hardware.counted_work import CountedWork
 from flame.runtime.compute.evaluation import keep_aside
@@ -72,6 +73,20 @@ def open_learner(
     learner = Learner(condition, task, facts, mode, at_hand, opening_s)
     _check(learner)
     return learner
+
+
+def opener_for(
+    condition: Condition, world: World, work: CountedWork | None = None
+) -> partial[Learner]:
+    """Return `open_learner` with a world's settings, which a call may still override."""
+    return partial(
+        open_learner,
+        condition,
+        prefix_cache=world.prefix_cache,
+        device=world.device,
+        work=work,
+        matmul_precision=world.matmul_precision,
+    )
 
 
 def _check(learner: Learner) -> None:

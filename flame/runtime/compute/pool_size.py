@@ -28,7 +28,7 @@ from flame.runtime.compute.concurrent_gpu_jobs import in_this_process
 from flame.runtime.compute.executors import Executor, Finished, Inline, Ticket, TimedTicket
 from flame.runtime.compute.host import processor
 from flame.runtime.compute.learner import Learner
-from flame.runtime.compute.learner_setup import open_learner
+from flame.runtime.compute.learner_setup import opener_for
 from flame.runtime.compute.pool import AHEAD_BYTES, Pool, Trial
 from flame.runtime.compute.pool_process import Make, PoolLacksValues
 from flame.runtime.compute.task_setting import device_for
@@ -124,9 +124,8 @@ def _with_processes(condition: Condition, world: World, learner: Learner, shared
     def source(number: int) -> Learner | Make:
         if world.pool == "auto" and can_fork(condition, learner):
             return learner
-        device, cache = devices[number % len(devices)], world.prefix_cache
-        make = partial(open_learner, condition, prefix_cache=cache, work=learner.facts.work)
-        return partial(make, device=device, shared=shared, matmul_precision=world.matmul_precision)
+        make = opener_for(condition, world, learner.facts.work)
+        return partial(make, device=devices[number % len(devices)], shared=shared)
 
     def find_room() -> int:
         """Deal the GPUs by their memory, now that this process has shown what the work needs."""

@@ -24,7 +24,7 @@ from flame.hardware.counted_work import CountedWork
 from flame.runtime.compute.executors import Executor, Inline, Ticket
 from flame.runtime.compute.host import kernels
 from flame.runtime.compute.learner import Learner
-from flame.runtime.compute.learner_setup import open_learner
+from flame.runtime.compute.learner_setup import opener_for
 from flame.runtime.compute.stacked_clients import Stacked, why_alone
 from flame.runtime.replay_device import device_of
 from flame.runtime.storage.run_files import describe_host
@@ -164,18 +164,11 @@ class RecordedResults:
     @keep_generators()
     def _learner(self) -> Learner:
         """The run's model and data. Raises NotReproduced if they are missing or have changed."""
-        world = self.run.world
         device = self._device or device_of(self.run)
         # A recorded step that was wrong in the run would be wrong here in the same way.
         plain = self.condition.model_copy(update={"replay_steps": False})
         try:
-            learner = open_learner(
-                plain,
-                prefix_cache=world.prefix_cache,
-                device=device,
-                work=self.work,
-                matmul_precision=world.matmul_precision,
-            )
+            learner = opener_for(plain, self.run.world, self.work)(device=device)
         except (ConfigError, ArithmeticError) as error:
             raise NotReproduced(str(error).partition("\n")[0]) from None
         facts = learner.facts
