@@ -14,12 +14,7 @@ from flame.errors import ConfigError
 from flame.hardware.counted_work import CountedWork
 from flame.runtime.compute.evaluation import keep_aside
 from flame.runtime.compute.learner import Learner
-from flame.runtime.compute.learner_checks import (
-    LearnerCheck,
-    check_private_buffers,
-    check_scored_rows,
-)
-from flame.runtime.compute.method_output_checks import check_specs
+from flame.runtime.compute.learner_checks import check_learner, check_scored_rows
 from flame.runtime.compute.task_setting import setting_of
 from flame.runtime.storage.trained_model import read_start, spent_before
 from flame.tasks.generators import seeded
@@ -71,7 +66,7 @@ def open_learner(
     facts = replace(facts, bins=condition.method.bins(min(facts.samples.values())), work=work)
 
     learner = Learner(condition, task, facts, mode, at_hand, opening_s)
-    _check(learner)
+    check_learner(learner)
     return learner
 
 
@@ -87,17 +82,6 @@ def opener_for(
         work=work,
         matmul_precision=world.matmul_precision,
     )
-
-
-def _check(learner: Learner) -> None:
-    condition, facts, mode = learner.condition, learner.facts, learner.mode
-    if condition.has_users_method:
-        condition.check_compression(facts.layout)
-        check_specs(learner.uploads)
-    check_private_buffers(condition, facts)
-    if learner.at_hand:
-        trial = LearnerCheck(condition, learner.task, facts, learner.work_on)
-        mode.compute(partial(trial.run, learner.at_hand[0], mode.warnings))
 
 
 def count_labels(learner: Learner) -> None:

@@ -3,6 +3,8 @@
 from dataclasses import replace
 from typing import Any
 
+from flame.config.condition import Condition
+from flame.core.computations import Work
 from flame.core.tensor import ITEM_BYTES
 from flame.core.time import in_seconds
 from flame.core.work_plan import Plan
@@ -14,6 +16,7 @@ from flame.methods.method import Answer, Method
 from flame.methods.uploads import Uploads
 from flame.policies.plugins import is_external
 from flame.policies.policy import name_of
+from flame.tasks.task import Facts
 
 REMEDY = "return a `flame.Answer` with the arrays that `upload` lists"
 
@@ -52,6 +55,23 @@ def check_arrays(answer: Answer, uploads: Uploads) -> None:
         raise ConfigError(f"{who} sends {sent} instead of {listed}", REMEDY)
     if (fault := whole.misfit(answer.sent)) is not None:
         raise ConfigError(f"{who} {fault}", REMEDY)
+
+
+def check_public_is_charged(condition: Condition, facts: Facts, work: Work) -> None:
+    """For a job that has read public samples. The run itself counts new messages of a `send`."""
+    from flame.methods.algorithm.lost_writes import current_trial  # imports torch
+
+    has_own_send = getattr(type(condition.method), "send", Algorithm.send) is not Algorithm.send
+    is_counted = facts.work and (
+        has_own_send or facts.work.is_by_round or any(each.undeclared for each in facts.work.loops)
+    )
+    if not (is_counted or current_trial()):
+        raise ConfigError(
+            f"`fit` reads public samples in round {work.version + 1}, but not in the jobs that were"
+            " counted before the run, so these passes would take no time",
+            "let `send` put a flag into the messages of such rounds"
+            + ("" if condition.counts_work else ", and set `count_work: true`"),
+        )
 
 
 def timed_steps(
