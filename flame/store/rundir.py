@@ -90,6 +90,7 @@ TWINS = "twins"
 """Folder of twins, next to their real runs, so that no figure takes one for a plain simulation."""
 
 _NAME = re.compile(r"(\d{8}T\d{6}(?:\d{0,6})Z)_([^_]+)_(.+)_n(\d+)_s(\d+)_(real|sim)")
+_PairKey = tuple[str, str, int, int]
 
 
 class RunDirError(TelemetryError):
@@ -524,22 +525,14 @@ class RunDir:
         name, condition = self.name, self.condition
         if name is None:
             return None
-        named = {
-            "baseline": name_part(name.baseline),
-            "n": name.clients,
-            "s": name.seed,
-            "world": name.world,
-        }
-        true = {
-            "baseline": name_part(condition.baseline),
-            "n": condition.clients,
-            "s": condition.seed,
-            "world": self.world.kind,
-        }
+        parts = (
+            ("baseline", name_part(name.baseline), name_part(condition.baseline)),
+            ("n", name.clients, condition.clients),
+            ("s", name.seed, condition.seed),
+            ("world", name.world, self.world.kind),
+        )
         wrong = [
-            f"{key} `{named[key]}` (its condition: `{true[key]}`)"
-            for key in named
-            if named[key] != true[key]
+            f"{key} `{said}` (its condition: `{true}`)" for key, said, true in parts if said != true
         ]
         return f"the name of `{self.label}` says {', '.join(wrong)}" if wrong else None
 
@@ -606,36 +599,41 @@ def survey(
     runs: list[RunDir] = []
     left_out: list[str] = []
     for path in named_like_runs(folder):
-        reason = _unusable(path, crashed, was_killed)
-        if reason is None:
-            runs.append(RunDir(path))
-        else:
-            left_out.append(reason)
+        try:
+            verdict = (run := RunDir(path)).verdict
+            if verdict is None and not was_killed(path):
+                left_out.append(f"`{path.name}` has no verdict: it is still running, or crashed")
+            elif verdict and verdict.verdict == "CRASH" and not crashed:
+                left_out.append(f"`{path.name}` ended as CRASH: {verdict.reason}")
+            elif disagreement := run.disagreement():
+                left_out.append(disagreement)
+            else:
+                runs.append(run)
+        except RunDirError as error:
+            left_out.append(str(error))
     return runs, left_out
 
 
 def pair_up(runs: list[RunDir]) -> list[RunPair]:
     """Return the newest pair among these runs for each (experiment, baseline, n, seed)."""
-    newest: dict[tuple[str, str, int, int], dict[str, dict[str, RunDir]]] = defaultdict(
-        lambda: defaultdict(dict)
-    )
+    newest = defaultdict[tuple[_PairKey, str], dict[str, RunDir]](dict)
     for run in sorted(runs, key=_time):
-        name = run.name
-        key = (
-            name.run_set if name else "",
-            run.condition.baseline,
-            run.condition.clients,
-            run.condition.seed,
-        )
-        newest[key][run.run_fp][run.world.kind] = run
-    twins = _twins_beside(runs)
-    for worlds in (each for by_fingerprint in newest.values() for each in by_fingerprint.values()):
-        twin = twins.get(worlds["real"].run) if "real" in worlds else None
+        run_set, condition = run.name.run_set if run.name else "", run.condition
+        key = run_set, condition.baseline, condition.clients, condition.seed
+        newest[key, run.run_fp][run.world.kind] = run
+    twins, pairs = _twins_beside(runs), defaultdict[_PairKey, list[RunPair]](list)
+    for (key, _), worlds in newest.items():
+        real, sim = worlds.get("real"), worlds.get("sim")
+        twin = twins.get(real.run) if real else None
         # A twin that follows an order predicts nothing, so it can't answer for a run that does.
-        if twin is not None and not (twin.has_order and "sim" in worlds):
-            worlds["sim"] = twin
-    pairs = [_newest_of(worlds) for _, worlds in sorted(newest.items())]
-    return [pair for pair in pairs if pair is not None]
+        if twin and not (twin.has_order and sim):
+            sim = twin
+        if real and sim:
+            pairs[key].append(RunPair(real, sim))
+    return [
+        max(pairs[key], key=lambda pair: max(_time(pair.real), _time(pair.sim)))
+        for key in sorted(pairs)
+    ]
 
 
 def _twins_beside(runs: list[RunDir]) -> dict[str | None, RunDir]:
@@ -645,31 +643,8 @@ def _twins_beside(runs: list[RunDir]) -> dict[str | None, RunDir]:
     return {twin.world.twin_of: twin for twin in found}
 
 
-def _newest_of(by_fingerprint: dict[str, dict[str, RunDir]]) -> RunPair | None:
-    complete = [
-        RunPair(worlds["real"], worlds["sim"])
-        for worlds in by_fingerprint.values()
-        if len(worlds) == 2
-    ]
-    return max(complete, key=lambda pair: max(_time(pair.real), _time(pair.sim)), default=None)
-
-
 def _time(run: RunDir) -> str:
     return run.last_wanted if run.name else ""
-
-
-def _unusable(path: Path, crashed: bool, was_killed: Callable[[Path], bool]) -> str | None:
-    """Return why a directory can't be part of a pair."""
-    try:
-        run = RunDir(path)
-        verdict = run.verdict
-        if verdict is None and not was_killed(path):
-            return f"`{path.name}` has no verdict: it is still running, or crashed"
-        if verdict and verdict.verdict == "CRASH" and not crashed:
-            return f"`{path.name}` ended as CRASH: {verdict.reason}"
-        return run.disagreement()
-    except RunDirError as error:
-        return str(error)
 
 
 def _validate[M](model: TypeAdapter[M], path: Path, stored: Any) -> M:
