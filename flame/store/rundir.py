@@ -489,7 +489,7 @@ class RunDir:
         """The `verdict`, also while its last model is being scored."""
         path = self.path / "verdict.json"
         stored = _read(path)
-        return None if stored is None else _validate(_VERDICT, path, _parse(path, stored))
+        return None if stored is None else _validate(_VERDICT, path, stored)
 
     @property
     def ended(self) -> bool:
@@ -676,26 +676,23 @@ def _load(path: Path) -> dict[str, Any]:
     stored = _read(path)
     if stored is None:
         raise RunDirError(f"`{path.parent}` isn't a run directory: it has no {path.name}")
-    return _parse(path, stored)
+    return stored
 
 
-def _read(path: Path) -> bytes | None:
-    """Return the content of a file; None if there is none.
+def _read(path: Path) -> dict[str, Any] | None:
+    """Return the JSON object in a file; None if there is no such file.
 
     Raises RunDirError if it can't be read, or was changed after the end of the run.
     """
     try:
         intact(path.parent, path.name)
-        return path.read_bytes()
+        stored = path.read_bytes()
     except TelemetryError as error:
         raise RunDirError(str(error)) from None
     except FileNotFoundError, NotADirectoryError, IsADirectoryError:
         return None
     except OSError as error:
         raise RunDirError(f"`{path}` can't be read: {error.strerror}") from None
-
-
-def _parse(path: Path, stored: bytes) -> dict[str, Any]:
     try:
         plain = orjson.loads(stored)
     except ValueError as error:
