@@ -2,16 +2,17 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import reduce
 from itertools import chain, zip_longest
 from operator import xor
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from pydantic import TypeAdapter
 
 from flame.store.curve_file import CurveFile
 from flame.store.files.kept_versions import kept_origin
+from flame.store.provenance import Origin
 from flame.store.redaction import IS_FOR_OTHERS
 from flame.store.rundir import RunDir
 from flame.user_code.module_search import short_digest
@@ -22,25 +23,16 @@ MOST_NAMED, MOST_TEXTS = 8, 4
 TextsByName = dict[str, list[ValueText]]
 
 
-class HasValues(Protocol):
-    """The parts of an `Origin` that are compared here."""
-
-    @property
-    def values(self) -> Mapping[str, str] | None: ...
-    @property
-    def script_values(self) -> Mapping[str, str]: ...
-
-
 class ValuesInRow(NamedTuple):
     """A run of a table. row: equal for the seeds of one condition."""
 
     row: str
     seed: int
-    origin: HasValues
+    origin: Origin
 
 
 def other_values(
-    one: HasValues, other: HasValues, seeds: Sequence[int] = (), *, of_script: bool = False
+    one: Origin, other: Origin, seeds: Sequence[int] = (), *, of_script: bool = False
 ) -> str | None:
     """Name the values in the user's modules that differ, unless they only follow these seeds.
 
@@ -50,13 +42,13 @@ def other_values(
     return _described({name: two for name, two in texts.items() if _are_apart(two, seeds)})
 
 
-def changed_values(one: HasValues, other: HasValues) -> dict[str, object]:
+def changed_values(one: Origin, other: Origin) -> dict[str, object]:
     """Return each value of the modules that differs, with what counts of its two texts."""
     both = sorted(_of_modules(one, other).items())
     return {name: [it.hashed()[:2] for it in two] for name, two in both if _are_apart(two, ())}
 
 
-def other_readable_values(one: HasValues, other: HasValues) -> bool:
+def other_readable_values(one: Origin, other: Origin) -> bool:
     """Whether a number or a word of the script differs, which no release describes otherwise."""
     return any(
         all(text.is_readable for text in two) and _are_apart(two, ()) and not name.endswith(".seed")
@@ -64,7 +56,7 @@ def other_readable_values(one: HasValues, other: HasValues) -> bool:
     )
 
 
-def uncompared_values(before: HasValues, now: HasValues) -> list[str]:
+def uncompared_values(before: Origin, now: Origin) -> list[str]:
     """Name the values that may have changed since a run, but that cost no new one."""
     texts = _of_modules(before, now)
     unsure = {name: two for name, two in texts.items() if two[0].may_differ_from(two[1])}
@@ -102,14 +94,14 @@ def _where_apart(texts: Sequence[tuple[ValuesInRow, ValueText]]) -> str | None:
     return "a row averages seeds that" if is_within else "the rows"
 
 
-def _of_modules(one: HasValues, other: HasValues) -> TextsByName:
+def _of_modules(one: Origin, other: Origin) -> TextsByName:
     if one.values is None or other.values is None:
         return {}
     both = one.values, other.values
     return {it: [ValueText.parse(each.get(it)) for each in both] for it in shared_names(*both)}
 
 
-def _of_scripts(one: HasValues, other: HasValues) -> TextsByName:
+def _of_scripts(one: Origin, other: Origin) -> TextsByName:
     both = one.script_values, other.script_values
     shared = (name for name in one.script_values if name in other.script_values)
     return {name: [ValueText.parse(each[name]) for each in both] for name in shared}
