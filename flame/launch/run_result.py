@@ -18,7 +18,6 @@ from flame.launch.results.export_command import server_model_caveat, trained_mod
 from flame.launch.results.generated_answers import answers, score_answers
 from flame.launch.results.notebook import run_as_html
 from flame.runtime.storage.trained_model import SERVER_STATE
-from flame.store.flame_code import FlameCode
 from flame.store.rundir import RunDir
 from flame.system.attribute_hints import ListsMembers
 from flame.system.warning import warn_user
@@ -108,7 +107,7 @@ class Run(ListsMembers):
         # An old run doesn't say if it had several labels per sample, so new ones get them too:
         # as NaN, or `drop_nulls()` would empty their curves.
         if "recall_0" in curve:
-            is_old = FlameCode(learned.run.flame_version).is_before("0.10")
+            is_old = learned.run.release < (0, 10)
             unknown_value = pl.lit(None if is_old else float("nan"), pl.Float64)
             lacking = [name for name in MACRO if name not in curve]
             curve = curve.with_columns(**dict.fromkeys(lacking, unknown_value))

@@ -65,9 +65,6 @@ class FlameCode:
     def release(self) -> str:
         return self.version.partition("+")[0]
 
-    def is_before(self, release: str) -> bool:
-        return _numbers_of(self.release) < _numbers_of(release)
-
 
 @dataclass(frozen=True, slots=True)
 class CodeEdits:
