@@ -1,12 +1,11 @@
 """What the audit of a simulation has found, `audit.json` (`flame.counting.job_audit`)."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import cache
 from itertools import chain
 from pathlib import Path
 
-from pydantic import TypeAdapter, ValidationError
+from pydantic import ConfigDict, TypeAdapter, ValidationError
 
 from flame.errors import TelemetryError
 from flame.store.files.caveats import MISTIMED, WRONG, read_caveats
@@ -60,19 +59,17 @@ class AuditedJob:
         }
 
 
-@cache
-def _adapter() -> TypeAdapter[dict[str, AuditedJob]]:
-    return TypeAdapter(dict[str, AuditedJob])
+_JOBS = TypeAdapter(dict[str, AuditedJob], config=ConfigDict(defer_build=True))
 
 
 def write_audit(run: Path, jobs: dict[str, AuditedJob]) -> None:
-    write_durably(run / NAME, _adapter().dump_json(jobs, indent=1))
+    write_durably(run / NAME, _JOBS.dump_json(jobs, indent=1))
 
 
 def read_audit(run: Path) -> dict[str, AuditedJob]:
     """Return the audited jobs by the reason for their audit. Raises TelemetryError."""
     try:
-        return _adapter().validate_json((run / NAME).read_bytes()) if (run / NAME).exists() else {}
+        return _JOBS.validate_json((run / NAME).read_bytes()) if (run / NAME).exists() else {}
     except OSError, ValidationError:
         raise TelemetryError(f"`{run / NAME}` is damaged; use a complete copy of the run") from None
 
@@ -92,13 +89,8 @@ def doubts_on_costs(run: RunDir) -> list[str]:
 
 def wrong_costs(run: RunDir) -> list[str]:
     """Return the columns of the costs that the audit or the run itself has shown to be wrong."""
-    jobs = [*read_audit(run.path).values()]
-    wrong = {
-        cost
-        for job in jobs
-        for cost, both in job.misses(_most_bytes(jobs)).items()
-        if max(both) > WRONG * min(both)
-    }
+    off = (each for _, misses in _with_misses(read_audit(run.path)) for each in misses.items())
+    wrong = {cost for cost, both in off if max(both) > WRONG * min(both)}
     found = {column for cost in wrong for column in WITHHELD[cost]}
     said = " ".join([*doubts_on_costs(run), *read_caveats(run.path)])
     if MISTIMED in said:
@@ -108,20 +100,19 @@ def wrong_costs(run: RunDir) -> list[str]:
     return sorted(found)
 
 
-def _most_bytes(jobs: Iterable[AuditedJob]) -> int:
-    return max((job.metered.peak_bytes for job in jobs if job.metered), default=0)
+def _with_misses(jobs: dict[str, AuditedJob]) -> list[tuple[AuditedJob, Misses]]:
+    """Return the jobs whose costs are off, each with these costs."""
+    most_bytes = max((job.metered.peak_bytes for job in jobs.values() if job.metered), default=0)
+    return [(job, misses) for job in jobs.values() if (misses := job.misses(most_bytes))]
 
 
 def complaint_of(run: Path) -> str | None:
     """Say how a run's costs are wrong, and what to do; None if the audit has found nothing."""
-    jobs = [*read_audit(run).values()]
-    most_bytes = _most_bytes(jobs)
-    wrong = [job for job in jobs if job.misses(most_bytes)]
-    if not wrong:
-        failures = (f"a job wasn't audited, since {job.failure}" for job in jobs if job.failure)
-        return next(failures, None)
-    worst = min(wrong, key=lambda job: _least_ratio(job.misses(most_bytes)))
-    misses = worst.misses(most_bytes)
+    jobs = read_audit(run)
+    if not (wrong := _with_misses(jobs)):
+        failures = (job.failure for job in jobs.values() if job.failure)
+        return next((f"a job wasn't audited, since {why}" for why in failures), None)
+    worst, misses = min(wrong, key=lambda each: _least_ratio(each[1]))
     charged, metered = (
         " and ".join(_in_words(cost, both[side]) for cost, both in misses.items())
         for side in (0, 1)
