@@ -7,6 +7,7 @@ from pathlib import Path
 
 import numpy as np
 import orjson
+from pydantic import TypeAdapter
 
 from flame.core.effects import Effect
 from flame.core.events import Event, TimerKey
@@ -26,6 +27,7 @@ from flame.telemetry.record_diff import LISTED, first_mismatch, in_words, name_o
 from flame.vectors import Layout
 
 NOW_LEGAL = "the event is legal now, but was illegal in the run"
+_LAYOUT = TypeAdapter(Layout)
 
 
 @dataclass(slots=True)
@@ -50,12 +52,12 @@ def open_journal(
     header, recorded = read(path)
     samples = header["samples"] or [1] * condition.clients
     facts = Facts(
-        _layout(header["layout"]),
+        _LAYOUT.validate_python(header["layout"]),
         results.first_weights(header["init"]) if has_server(header) else {},
         dict(zip(condition.nodes, samples, strict=True)),
         "",
         "",
-        _layout(header["buffers"]) if header.get("buffers") else None,
+        _LAYOUT.validate_python(header["buffers"]) if header.get("buffers") else None,
         bins=header["bins"],
         score=header.get("score", ""),
         spent=tuple(inf if each is None else each for each in header.get("spent", ())),
@@ -71,17 +73,6 @@ def open_journal(
 
 def has_server(header: Recorded) -> bool:
     return not header["nodes"] or SERVER in header["nodes"]
-
-
-def _layout(plain: Recorded) -> Layout:
-    return Layout(
-        tuple(plain["names"]),
-        tuple(tuple(shape) for shape in plain["shapes"]),
-        plain["dtype"],
-        tuple(plain.get("norms", ())),
-        tuple(plain.get("last", ())),
-        tuple(plain.get("integers", ())),
-    )
 
 
 def feed(
