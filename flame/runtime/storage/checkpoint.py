@@ -74,25 +74,6 @@ LIBRARIES = sys.stdlib_module_names | {"numpy", "pydantic", "torch"}
 """These read their own older pickles."""
 
 
-class RecordingPickler(pickle.Pickler):
-    """Pickles, and collects the digest of each class and function that the pickle names."""
-
-    def __init__(self, file: BinaryIO) -> None:
-        super().__init__(file, pickle.HIGHEST_PROTOCOL)
-        self.definitions: dict[str, str] = {}
-
-    def reducer_override(self, value: Any) -> Any:
-        """Called for each object that isn't a number, a string or a plain container."""
-        if isinstance(value, (type, FunctionType)):
-            self.record(value)
-        return NotImplemented
-
-    def record(self, value: type | FunctionType) -> None:
-        """Add a class or function that gives the pickled data their meaning."""
-        if not _is_library(value):
-            self.definitions[f"{value.__module__}:{value.__qualname__}"] = _digest(value)
-
-
 def first_changed(definitions: Mapping[str, str]) -> str | None:
     """Return the name of a class or function that has changed or is gone; None if none has."""
     for where, digest in definitions.items():
@@ -222,19 +203,30 @@ class Checkpoint:
                 path.unlink()
 
 
-class _Pickler(RecordingPickler):
-    """Names the tensors that are on disk already."""
+class _Pickler(pickle.Pickler):
+    """Collects the digest of each class and function that the pickle names, and only names the
+    tensors that are on disk already.
+    """
 
     def __init__(self, file: BinaryIO, run: Path) -> None:
-        super().__init__(file)
+        super().__init__(file, pickle.HIGHEST_PROTOCOL)
         self._run, self.saved = run, set[str]()
+        self.definitions: dict[str, str] = {}
 
     def reducer_override(self, value: Any) -> Any:
-        if type(value) is not SpilledTensor:
-            return super().reducer_override(value)
-        value.save(self._run)
-        self.saved.add(value.digest)
-        return saved_tensor, (value.dtype, value.shape, value.digest)
+        """Called for each object that isn't a number, a string or a plain container."""
+        if type(value) is SpilledTensor:
+            value.save(self._run)
+            self.saved.add(value.digest)
+            return saved_tensor, (value.dtype, value.shape, value.digest)
+        if isinstance(value, (type, FunctionType)):
+            self.record(value)
+        return NotImplemented
+
+    def record(self, value: type | FunctionType) -> None:
+        """Add a class or function that gives the pickled data their meaning."""
+        if not _is_library(value):
+            self.definitions[f"{value.__module__}:{value.__qualname__}"] = _digest(value)
 
 
 class _Unpickler(pickle.Unpickler):
