@@ -52,11 +52,11 @@ def show_prices(
     notes, samples = dict[str, list[str]](), set[int]()
     for condition in (each.condition for each in resolved):
         with consoles.err().status(f"counting the work of {condition.baseline}", spinner="dots"):
-            priced = price_work(condition)
-        block = tuple(map(_price_cells, priced.rows.to_dicts()))
+            rows, its_notes = price_work(condition)
+        block = tuple(map(_price_cells, rows.to_dicts()))
         blocks.setdefault(block, []).append(condition.baseline)
-        samples |= {*priced.rows["samples"]}
-        for note in priced.notes:
+        samples |= {*rows["samples"]}
+        for note in its_notes:
             notes.setdefault(note, []).append(condition.baseline)
     out, titles = consoles.out(), PRICE_TITLES
     for block, baselines in blocks.items():
