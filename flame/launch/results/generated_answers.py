@@ -14,12 +14,9 @@ if TYPE_CHECKING:
     from flame.tasks.generative.task import OpenGenerative
 
 
-def answers(path: Path, count: int, device: str | None = None) -> list[dict[str, str]]:
-    """Return `prompt`, `reference`, `before` and `after` of some test rows. Raises ConfigError.
-
-    device: by default a GPU, if the run used one and this host has one.
-    """
-    task, models = open_models(path, device or _usual_device(path))
+def answers(path: Path, count: int) -> list[dict[str, str]]:
+    """Return `prompt`, `reference`, `before` and `after` of some test rows. Raises ConfigError."""
+    task, models = open_models(path)
     return task.answers(count, **models)
 
 
@@ -28,7 +25,7 @@ def score_answers(path: Path, warn: Callable[[str], None]) -> dict[str, float]:
     run = RunDir(path)
     if isinstance(run.inherited.task, Generative) and run.inherited.task.text:
         raise ConfigError("plain `text` has no answers to score", "give `prompt` and `answer`")
-    task, models = open_models(path, _usual_device(path))
+    task, models = open_models(path)
     doubts: list[str] = []
 
     def doubt(text: str) -> None:
@@ -42,12 +39,10 @@ def score_answers(path: Path, warn: Callable[[str], None]) -> dict[str, float]:
     return scores
 
 
-def _usual_device(path: Path) -> str:
-    return "cpu" if RunDir(path).world.device == "cpu" else "auto"
-
-
-def open_models(path: Path, device: str) -> tuple["OpenGenerative", dict[str, Any]]:
-    task = RunDir(path).inherited.task
+def open_models(path: Path, device: str | None = None) -> tuple["OpenGenerative", dict[str, Any]]:
+    """device: by default a GPU, if the run used one and this host has one."""
+    run = RunDir(path)
+    task, device = run.inherited.task, device or ("cpu" if run.world.device == "cpu" else "auto")
     if not isinstance(task, Generative):
         raise ConfigError(f"`task: {task.type}` writes no text", "use a run of `task: generative`")
     learner, trained = open_trained(path, device)
