@@ -155,9 +155,5 @@ def _is_old(path: Path, older: timedelta | None, now: datetime) -> bool:
 
 def may_be_alive(path: Path) -> bool:
     """Whether the run has running processes, or this can't be found out."""
-    try:
-        (path / "launcher.json").exists()
-    except OSError:
-        return True
     alive = trace(path, quiet_s=QUIET_S)
     return alive.launcher is not None or bool(alive.others) or alive.going

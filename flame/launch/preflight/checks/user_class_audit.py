@@ -179,8 +179,6 @@ class AuditedClass:
     def _resembled(self, name: str) -> list[str]:
         """Return the functions that the class lacks, with a similar name or similar arguments."""
         kind, own = self._kind, self.members[name]
-        if not isfunction(own):
-            return []
         lacking = [each for each in kind._functions_to_write() if each not in self.members]
         likeliest = get_close_matches(name, lacking, cutoff=ALIKE) or self._with_its_arguments(name)
         return likeliest or [
