@@ -342,16 +342,15 @@ def _here(
 @contextmanager
 def _keeping_error(batch: RunBatch, arm: PlannedRun) -> Iterator[None]:
     """Store the error at which a run fails in its `arm`, so that the other runs can go on."""
-    token = CRASHES.set(crashes := list[Exception]())
+    crashes = list[Exception]()
     try:
-        with ShortErrors():  # a whole traceback would keep model and data in memory
+        # A whole traceback would keep model and data in memory.
+        with CRASHES.set(crashes), ShortErrors():
             yield
     except Warning:  # the user's filters have made it an error
         raise
     except Exception as error:  # the other runs go on
         arm.end, arm.error = describe_failure(error), error
-    finally:
-        CRASHES.reset(token)
     # The frames of an error hold model and data, whose memory the next runs may need.
     if crashes and OUT_OF_MEMORY not in arm.crash and not any(each.error for each in batch.arms):
         arm.error = crashes[0]

@@ -8,6 +8,7 @@ verdict.json                                once, at the end
 """
 
 import platform
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from functools import cache
 from importlib.metadata import PackageNotFoundError, version
@@ -203,10 +204,8 @@ def libraries() -> dict[str, str]:
     """Return the versions of libraries that can affect results."""
     found = {"python": platform.python_version()}
     for name in LIBRARIES:
-        try:
+        with suppress(PackageNotFoundError):
             found[name] = version(name)
-        except PackageNotFoundError:
-            continue
     return found
 
 
