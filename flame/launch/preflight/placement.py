@@ -15,14 +15,6 @@ from flame.launch.preflight.issue import Issue, cannot
 
 
 @dataclass(frozen=True, slots=True)
-class Gpu:
-    """name: `cuda:N`. free: free memory in bytes."""
-
-    name: str
-    free: int
-
-
-@dataclass(frozen=True, slots=True)
 class Seat:
     """The place of a process.
 
@@ -35,14 +27,14 @@ class Seat:
 
 
 def seats(
-    workers: Sequence[str], gpus: Sequence[Gpu], cores: Sequence[int] = ()
+    workers: Sequence[str], gpus: Mapping[str, int], cores: Sequence[int] = ()
 ) -> dict[str, Seat]:
     """Return the place of each worker and of the server.
 
-    gpus: GPUs to use; none for `cpu`.
+    gpus: the free bytes of each GPU to use, such as `cuda:0`; none for `cpu`.
     cores: cores to pin processes to; none for no pinning.
     """
-    free = {gpu.name: gpu.free for gpu in gpus} or {"cpu": 0}
+    free = gpus or {"cpu": 0}
     devices = _deal(workers, [*free], free)
     pins = _deal(workers, cores, {}) if cores else {}
     return {name: Seat(device, (pins[name],) if pins else ()) for name, device in devices.items()}
@@ -57,21 +49,21 @@ def _deal[P: (str, int)](
 
 
 def crowded_gpus(
-    placed: Mapping[str, Seat], gpus: Sequence[Gpu], worker: int, server: int | None = None
+    placed: Mapping[str, Seat], gpus: Mapping[str, int], worker: int, server: int | None = None
 ) -> Iterator[Issue]:
     """Yield a problem for each GPU without enough memory.
 
     worker, server: the bytes that they need; None for as many as a worker.
     """
-    for gpu in gpus:
+    for gpu, free in gpus.items():
         needs = [
             server if name == SERVER and server is not None else worker
             for name, seat in placed.items()
-            if seat.device == gpu.name
+            if seat.device == gpu
         ]
-        if sum(needs) > gpu.free:
+        if sum(needs) > free:
             yield cannot(
-                f"`{gpu.name}` has {gpu.free >> 20} MiB free, but {len(needs)} processes on"
+                f"`{gpu}` has {free >> 20} MiB free, but {len(needs)} processes on"
                 f" it need about {sum(needs) >> 20} MiB",
                 "lower `--workers`, use more GPUs (`--device cuda:0,1`), or free some of its"
                 " memory",

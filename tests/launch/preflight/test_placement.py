@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flame.core.messages import SERVER
-from flame.launch.preflight.placement import Gpu, Seat, crowded_gpus, report, seats
+from flame.launch.preflight.placement import Seat, crowded_gpus, report, seats
 from flame.tasks.device import list_devices
 from tests.refusals import assert_refused
 from tests.waiting import COMMAND_S
@@ -23,9 +23,9 @@ def names(count: int) -> list[str]:
     return [f"w{number}" for number in range(count)]
 
 
-def cards(*free: int) -> list[Gpu]:
+def cards(*free: int) -> dict[str, int]:
     """Return GPUs with this much free memory, in GiB."""
-    return [Gpu(f"cuda:{number}", each * GIB) for number, each in enumerate(free)]
+    return {f"cuda:{number}": each * GIB for number, each in enumerate(free)}
 
 
 @pytest.mark.slow
@@ -56,7 +56,7 @@ def test_workers_take_turns_and_the_server_gets_the_emptiest_device() -> None:
     placed = seats(names(4), cards(10, 10, 40))
     assert [placed[name].device for name in names(4)] == ["cuda:0", "cuda:1", "cuda:2", "cuda:0"]
     assert placed[SERVER].device == "cuda:2", "of two with one worker, where more memory is free"
-    assert seats(names(2), [], [3, 5, 7]) == {
+    assert seats(names(2), {}, [3, 5, 7]) == {
         "w0": Seat("cpu", (3,)),
         "w1": Seat("cpu", (5,)),
         SERVER: Seat("cpu", (7,)),
@@ -104,8 +104,8 @@ def test_the_report_lists_the_placement_and_idle_devices() -> None:
         "cuda:1: w1, aggregator",
         "idle: cuda:2",
     ]
-    assert report(seats(names(3), [])) == []
-    assert report(seats(names(1), [], [0, 4])) == ["cores: w0 0, aggregator 4"]
+    assert report(seats(names(3), {})) == []
+    assert report(seats(names(1), {}, [0, 4])) == ["cores: w0 0, aggregator 4"]
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from flame.core.computations import Work
 from flame.errors import ConfigError, TelemetryError
 from flame.hardware.counted_work import CountedWork
 from flame.launch.preflight.checks.message_size import oversized_message
-from flame.launch.preflight.placement import Gpu, Seat, seats
+from flame.launch.preflight.placement import Seat, seats
 from flame.launch.preflight.preparation import prepare
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.runtime.compute.learner import Learner
@@ -200,15 +200,15 @@ def _with_notes(measured: LearnerFacts, notes: TrialNotes) -> LearnerFacts:
     )
 
 
-def place_processes(condition: Condition, world: World) -> tuple[dict[str, Seat], list[Gpu]]:
-    """Return where each process of a real run computes, and the GPUs that it uses.
+def place_processes(condition: Condition, world: World) -> tuple[dict[str, Seat], dict[str, int]]:
+    """Return where each process of a real run computes, and the free bytes of the GPUs in use.
 
     Raises ConfigError if a GPU doesn't exist.
     """
     names = [f"w{number}" for number in range(min(world.workers, condition.clients))]
     devices = list_devices(device_for(condition, world.device))
     release(devices[0])  # this process has tried the task there
-    gpus = [Gpu(device, free(device)) for device in devices if device != "cpu"]
+    gpus = {device: free(device) for device in devices if device != "cpu"}
     return seats(names, gpus, cores() if world.pin else ()), gpus
 
 
