@@ -119,6 +119,10 @@ class Run:
         """The telemetry level."""
         return self.dir.world.level
 
+    def writes(self, kind: str) -> bool:
+        """Whether its telemetry level includes the records of `kind`."""
+        return LEVELS.index(level(kind)) <= LEVELS.index(self.level)
+
     def frame(self, kind: str, *names: str) -> pl.DataFrame:
         """The records of `kind`.
 
@@ -179,7 +183,7 @@ class Run:
             verdict = self.verdict
             absent = verdict is None or getattr(verdict, name) is None
             return f"{self.side} has no `{need}`" if absent else None
-        if LEVELS.index(level(kind)) > LEVELS.index(self.dir.world.level):
+        if not self.writes(kind):
             return (
                 f"{self.side} has telemetry level `{self.level}`, and `{need}` needs level"
                 f" `{level(kind)}`"

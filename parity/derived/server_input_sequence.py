@@ -25,8 +25,7 @@ from flame.migrations.added_settings import part_name
 from flame.migrations.end_reasons import WITH_ERRORS, comparable_texts
 from flame.store.replay_outcomes import CorruptFile, Divergence
 from flame.telemetry.checksums import intact
-from flame.telemetry.columns import KINDS, level
-from flame.telemetry.records import LEVELS
+from flame.telemetry.columns import KINDS
 from flame.tensors.result_digests import mark_of
 from parity.derived.journal_replay import why_not_replayed
 from parity.derived.policy_changes import conditions_of
@@ -89,8 +88,7 @@ class View:
         In the fidelity tier, stamps and the position of evaluations are measured values, so they
         are left out.
         """
-        common = min(LEVELS.index(run.level) for run in pair.runs)
-        kinds = {kind for kind in KINDS if LEVELS.index(level(kind)) <= common} - {"fault"}
+        kinds = {kind for kind in KINDS if all(run.writes(kind) for run in pair.runs)} - {"fault"}
         return cls(
             logical or not pair.exact,
             pair.exact,

@@ -15,8 +15,6 @@ from flame.errors import TelemetryError
 from flame.store.files.final_scores import NAME as FINAL
 from flame.store.rundir import RunDir
 from flame.system.long_loops import track
-from flame.telemetry.columns import level
-from flame.telemetry.records import LEVELS
 from parity.adherence.commits import check_commits, check_goals
 from parity.adherence.downloads import check_downloads
 from parity.adherence.merges import check_merges
@@ -89,13 +87,13 @@ def check_laws(run: Run, laws: Iterable[Invariant]) -> CheckResult:
     """Check a run against some laws, as a gate does. Each fault begins with the name of its law."""
     # A gate compares a loss or score that isn't finite like any other.
     wanted = [law for law in laws if law.name != "evaluations"]
-    results = {law.name: law.check(run) for law in wanted if not _unwritten(law, run.dir)}
+    results = {law.name: law.check(run) for law in wanted if all(map(run.writes, law.kinds))}
     faults = [f"`{name}`: {fault}" for name, result in results.items() for fault in result.faults]
     return CheckResult(sum(result.n for result in results.values()), faults)
 
 
 def _ruling(law: Invariant, run: Run) -> Ruling:
-    if _unwritten(law, run.dir):
+    if not all(map(run.writes, law.kinds)):
         return Ruling(law, CheckResult(0, note=f"it needs more than `level: {run.level}` records"))
     try:
         return Ruling(law, law.check(run))
@@ -103,11 +101,6 @@ def _ruling(law: Invariant, run: Run) -> Ruling:
         raise
     except Exception as error:  # a bug in the check, or a field that the run doesn't have
         return Ruling(law, CheckResult(0), f"{type(error).__name__}: {error}")
-
-
-def _unwritten(law: Invariant, run: RunDir) -> bool:
-    """Return whether the run's telemetry level leaves out records that the law needs."""
-    return any(LEVELS.index(level(kind)) > LEVELS.index(run.world.level) for kind in law.kinds)
 
 
 def used_names(run: RunDir) -> dict[str, list[str]]:

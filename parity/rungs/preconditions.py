@@ -8,8 +8,6 @@ import polars as pl
 from flame.config import Condition
 from flame.policies.select.oort import Scored
 from flame.store.identity import in_one_form
-from flame.telemetry.columns import level
-from flame.telemetry.records import LEVELS
 from parity.derived.policy_changes import conditions_of, in_cycles_where
 from parity.measures.exact_comparison import all_equal, not_equal, show
 from parity.run_pair import Pair, Run, Window
@@ -132,11 +130,10 @@ def required_fields(pair: Pair, window: Window) -> Finding:
 
 def check_required_fields(run: Run) -> CheckResult:
     """Check that `run` has all fields that it must write."""
-    written = LEVELS.index(run.dir.world.level)
     required = [
         need
         for need in REQUIRED
-        if LEVELS.index(level(_kind(need))) <= written
+        if run.writes(_kind(need))
         and need.when(run)
         and not _ended_before(run, _kind(need))
         and (need.under is None or any(map(need.under, run.derived(conditions_of).values())))
