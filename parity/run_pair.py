@@ -283,19 +283,14 @@ class Pair:
         reads: further kinds of records. They may be empty, but not incomplete.
         """
         holes = [
-            f"{kind}.{c.name}"
+            f"{run.side}:{kind}.{c.name}"
+            for run in self.runs
             for kind in reads
-            if kind in SOMETIMES
+            if kind in SOMETIMES and run.frame(kind, "_seq").height
             for c in columns(kind)
             if c.path[0] == "record"
         ]
-        for run in self.runs:
-            for field in holes:
-                if run.frame(field.partition(".")[0], "_seq").height and (
-                    reason := run.lacks(field)
-                ):
-                    return reason
-        for need in needs:
+        for need in (*holes, *needs):
             sides, _, field = need.rpartition(":")
             for run in self.runs:
                 reason = run.lacks(field) if sides in ("", run.side) else None
