@@ -18,18 +18,19 @@ ended if both got that far. Only an edit of code that a run's world uses outdate
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import TYPE_CHECKING, Protocol
 
 from parity.derived.code_changes import edits_since
 from parity.derived.endings import why_incomplete
 from parity.derived.journal_replay import replayed_if_readable
+from parity.explainer.explanation import Story
+from parity.explainer.lag import Lag
+from parity.mechanism_coverage import Exercised
+from parity.replicate_floor import NONE, Floor
+from parity.rounding_gaps import RoundingGap
 from parity.run_pair import Pair, Window
 from parity.rung import PHYSICAL, Finding, Role, Rung, Tier, VerdictName
-
-if TYPE_CHECKING:
-    from parity.explainer.lag import Lag
 
 
 @dataclass(slots=True)
@@ -52,16 +53,6 @@ class Result:
     warn: bool = False
     floor: float | None = None
     rounded: bool = False
-
-
-class Checked(Protocol):
-    """A pair whose checks have all run."""
-
-    pair: Pair
-    window: Window
-    results: list[Result]
-    lag: "Lag | None"
-    unmet: Sequence[str]
 
 
 class PairVerdict(StrEnum):
@@ -90,21 +81,75 @@ class PairVerdict(StrEnum):
         return int(not self.passed or (self is PairVerdict.TOO_SLOW and not lenient))
 
 
-def verdict_of(report: Checked) -> PairVerdict:
-    """Return the verdict on a pair."""
-    if any(result.verdict == "ERROR" for result in report.results) or report.window.cycles == 0:
-        return PairVerdict.ERROR
-    if why_incomplete(report.pair, report.window):
-        return PairVerdict.INCOMPLETE
-    if failed := differences(report):
-        return _kind_of_failure(failed, report.pair)
-    if report.unmet:
-        return PairVerdict.UNTESTED
-    if any(is_slowness(result, report.pair) for result in report.results):
-        return PairVerdict.TOO_SLOW
-    if any(result.rounded for result in report.results):
-        return PairVerdict.ROUNDING
-    return PairVerdict.EQUAL if report.pair.exact else PairVerdict.AGREE
+@dataclass(slots=True)
+class Report:
+    """The results of one pair.
+
+    notes: what a reader must know before trusting the report, such as a forced comparison.
+    story: where and why the runs first differ; None when there is nothing to explain.
+    gap: how far apart the results are, if they differ and come from different hosts.
+    changed_code: says which code has changed since which run; None if none has.
+    lag: where the time went, if checks of wall time failed because the real run was late.
+    exercised: how often each mechanism acted. unmet: the required ones that didn't.
+    """
+
+    pair: Pair
+    window: Window
+    results: list[Result]
+    notes: list[str]
+    floor: Floor = NONE
+    seconds: float = 0.0
+    story: Story | None = None
+    gap: RoundingGap | None = None
+    lenient: bool = False
+    changed_code: str | None = None
+    lag: Lag | None = None
+    exercised: Exercised = field(default_factory=dict)
+    unmet: Sequence[str] = ()
+
+    def count(self, verdict: VerdictName) -> int:
+        """Return the number of rungs with this verdict."""
+        return sum(result.verdict == verdict for result in self.results)
+
+    def find(self, name: str) -> Result | None:
+        """Return the result of the rung with this name or code; None if there is none."""
+        return next((each for each in self.results if name in (each.rung.name, each.rung.id)), None)
+
+    def of(self, name: str) -> Result:
+        """Like `find`, but raises KeyError when there is none."""
+        found = self.find(name)
+        if found is None:
+            raise KeyError(name)
+        return found
+
+    @property
+    def caveats(self) -> list[str]:
+        """What a reader must know before the verdict, changed code first."""
+        return [*filter(None, [self.changed_code]), *self.notes]
+
+    @property
+    def verdict(self) -> PairVerdict:
+        """The verdict on the pair."""
+        if any(result.verdict == "ERROR" for result in self.results) or self.window.cycles == 0:
+            return PairVerdict.ERROR
+        if why_incomplete(self.pair, self.window):
+            return PairVerdict.INCOMPLETE
+        if failed := differences(self):
+            return _kind_of_failure(failed, self.pair)
+        if self.unmet:
+            return PairVerdict.UNTESTED
+        if any(is_slowness(result, self.pair) for result in self.results):
+            return PairVerdict.TOO_SLOW
+        if any(result.rounded for result in self.results):
+            return PairVerdict.ROUNDING
+        return PairVerdict.EQUAL if self.pair.exact else PairVerdict.AGREE
+
+    @property
+    def exit_code(self) -> int:
+        """0: the runs agree. 1: they don't, something required didn't act, or the machine was too
+        slow and that isn't forgiven. 2: a rung raised an error, or nothing was compared.
+        """
+        return self.verdict.exit_code(self.lenient)
 
 
 def _kind_of_failure(failed: list[Result], pair: Pair) -> PairVerdict:
@@ -120,7 +165,7 @@ def _kind_of_failure(failed: list[Result], pair: Pair) -> PairVerdict:
     return PairVerdict.DIFFERENT
 
 
-def differences(report: Checked) -> list[Result]:
+def differences(report: Report) -> list[Result]:
     """Return the checks that broke, and those that failed for more than slowness or rounding."""
     may_be_slow = report.lag is None or report.lag.unmodelled is None
     return [
