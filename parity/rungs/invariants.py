@@ -1,13 +1,7 @@
 """Each run of a pair against its own condition, and the invariants that no other rung applies."""
 
-from collections.abc import Callable
 from functools import partial
 
-from parity.adherence.commits import check_commits, check_goals
-from parity.adherence.downloads import check_downloads
-from parity.adherence.merges import check_merges
-from parity.adherence.selections import check_selections
-from parity.adherence.update_weights import check_rates, check_staleness
 from parity.run_pair import BY_RULES, Pair, Run, Window
 from parity.rung import INV, Finding, not_applicable, rung, skipped
 from parity.rungs.preconditions import check_required_fields
@@ -75,15 +69,7 @@ def _check(run: Run, *, of_the_clock: bool) -> CheckResult:
 # ---- Each run of a pair against its own condition.
 
 
-CHECKS: tuple[Callable[[Run], CheckResult], ...] = (
-    check_selections,
-    check_downloads,
-    check_staleness,
-    check_rates,
-    check_goals,
-    check_commits,
-    check_merges,
-)
+OF_THE_CONDITION = ("select", "payload", "staleness", "rate", "cohort", "new_model", "merge")
 
 
 @rung(
@@ -109,7 +95,9 @@ def own_condition(pair: Pair, window: Window) -> Finding:
 
 
 def _check_all(run: Run, window: Window) -> CheckResult:
-    results = [check(run) for check in CHECKS]
+    from parity.invariants.laws import LAWS
+
+    results = [law.check(run) for law in LAWS if law.name in OF_THE_CONDITION]
     faults = sorted((fault for each in results for fault in each.faults), key=_cycle_of)
     if window.asked:
         faults = [fault for fault in faults if _cycle_of(fault) < window.bin_cycles[run.side]]
