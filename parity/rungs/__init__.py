@@ -29,6 +29,6 @@ _modules = [import_module(f"{__name__}.{module.name}") for module in iter_module
 _rungs = [
     found for module in _modules for found in vars(module).values() if isinstance(found, Rung)
 ]
-_rungs += [comparison.rung() for comparison in COMPARISONS]
+_rungs += COMPARISONS
 
 LADDER = Ladder(sorted(_rungs, key=lambda rung: ORDER.split().index(rung.id)))

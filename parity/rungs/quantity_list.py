@@ -16,7 +16,7 @@ from parity.measures.statistics import ks, mean, variation
 from parity.rung import DIAG, PHYSICAL
 from parity.rungs import quantities
 from parity.rungs.lags import LATENESS_TOL_S
-from parity.rungs.quantity_rung import Comparison, Rows, Statistic
+from parity.rungs.quantity_rung import Rows, Statistic, comparison
 
 BIN = "bin {bin} of lap {round}"
 
@@ -38,7 +38,7 @@ def accepted_columns(*columns: str) -> Rows:
 
 # fmt: off
 COMPARISONS = (
-    Comparison(
+    comparison(
         id="K3b", name="mean_cycle_duration", stage=1, domain=PHYSICAL, upstream="P3 K1",
         says="On average, a cycle takes as long on the real clock as on the virtual clock.",
         why="A real run also spends time on transport and aggregation, or on a machine that can't "
@@ -46,7 +46,7 @@ COMPARISONS = (
         needs="agg_round.clock agg_round.cohort dispatch.delay_ns", rows=advances,
         by=(Statistic(mean, "advance_s", 0.10, "mean advance", relative=True, aligned=True),),
     ),
-    Comparison(
+    comparison(
         id="K3", name="cycle_durations", stage=1, domain=PHYSICAL, upstream="K3b",
         says="The durations of the cycles have the same distribution on the real clock and on the "
             "virtual clock.",
@@ -59,7 +59,7 @@ COMPARISONS = (
             Statistic(mean, "advance_s", 0.15, "mean advance", relative=True, aligned=True),
         ),
     ),
-    Comparison(
+    comparison(
         id="A1", name="availability_shares", stage=2, unless=without_absences,
         says="At each close, both runs have the same shares of clients that can train, that can "
             "only evaluate, and that are away.",
@@ -70,7 +70,7 @@ COMPARISONS = (
             Statistic(mean, state, 0.20, f"share of {state}", aligned=True) for state in STATES
         ),
     ),
-    Comparison(
+    comparison(
         id="A2", name="eligibility", stage=2, upstream="A1",
         says="At each selection, both runs have the same number of joined clients, and of "
             "eligible clients.",
@@ -83,7 +83,7 @@ COMPARISONS = (
             Statistic(ks, column, 0.2, f"KS of {column}") for column in ("candidates", "eligible")
         ),
     ),
-    Comparison(
+    comparison(
         id="S34", name="selection_size", stage=3, upstream="A2",
         unless=quantities.concurrency_exceeded,
         says="Both runs choose the same number of clients, and no dispatch exceeds the "
@@ -104,7 +104,7 @@ COMPARISONS = (
             Statistic(mean, "in_flight", 0.15, "mean in flight", relative=True),
         ),
     ),
-    Comparison(
+    comparison(
         id="Sr", name="held_slots", stage=3, upstream="S34",
         says="Both runs hold the same number of slots after each close.",
         why="A slot that is freed too early lets the simulation run with another concurrency than "
@@ -113,7 +113,7 @@ COMPARISONS = (
         place="close of cycle {cycle}",
         by=(Statistic(mean, "in_flight", 0.3, "mean in flight", relative=True),),
     ),
-    Comparison(
+    comparison(
         id="A2c", name="selection_bias", stage=3, upstream="A2b",
         says="Both runs choose clients with the same modelled durations.",
         why="Where the pools are equally fast and the choices aren't, the selector is biased. It "
@@ -122,7 +122,7 @@ COMPARISONS = (
         place="selection {number}",
         by=(Statistic(ks, "delays", 0.2),),
     ),
-    Comparison(
+    comparison(
         id="Sd", name="slowness_penalty", stage=3, upstream="A2b", unless=quantities.without_scores,
         says="In both runs, the same share of selections includes a client that is penalised for "
             "being slow.",
@@ -135,7 +135,7 @@ COMPARISONS = (
         ),
         by=(Statistic(mean, "penalty", 0.2, "share of selections that penalise"),),
     ),
-    Comparison(
+    comparison(
         id="S2", name="participation", stage=3, upstream="S34 A2c",
         says="Fast, middle and slow clients contribute the same shares of the accepted updates.",
         why="This decides whose data shape the model. In the exact tier each client must "
@@ -144,7 +144,7 @@ COMPARISONS = (
         place="{trainer}", sample=quantities.speed_classes,
         by=(Statistic(variation, "speed", 0.15, "TVD of speed classes"),),
     ),
-    Comparison(
+    comparison(
         id="DK3", name="eligible_per_cycle", stage=3, upstream="A1",
         says="At the first selection of each cycle, both runs have the same number of eligible "
             "clients.",
@@ -153,7 +153,7 @@ COMPARISONS = (
         needs="selection.eligible", rows=quantities.pool_at_opening,
         by=(Statistic(ks, "eligible", 0.2),),
     ),
-    Comparison(
+    comparison(
         id="U3", name="staleness", stage=6, upstream="K3 U5 L1",
         unless=quantities.negative_staleness,
         says="Accepted updates have the same staleness, and none is negative.",
@@ -162,7 +162,7 @@ COMPARISONS = (
         place="id {id}",
         by=(Statistic(ks, "staleness", 0.2), Statistic(mean, "staleness", 1.0, "mean staleness")),
     ),
-    Comparison(
+    comparison(
         id="V1", name="cycles_per_bin", stage=6, upstream="U5 R1 L1", over="bins",
         unless=quantities.no_bins,
         says="Each bin takes the same number of cycles before it commits.",
@@ -174,7 +174,7 @@ COMPARISONS = (
             Statistic(mean, "closes", 0.15, "mean iterations", relative=True, aligned=True),
         ),
     ),
-    Comparison(
+    comparison(
         id="V1c", name="cycles_per_bin_drift", stage=6, upstream="V1", over="bins",
         unless=quantities.no_bins,
         says="The number of cycles per bin doesn't drift apart over the run.",
@@ -187,7 +187,7 @@ COMPARISONS = (
         ),
         by=(Statistic(drift, "closes", 0.05, "slope per 100 bins"),),
     ),
-    Comparison(
+    comparison(
         id="V2", name="variance", stage=6, upstream="V1", unless=quantities.no_bins,
         says="The variance V of the pooled updates is the same at each close.",
         why="The variance gate decides by V. Differences of the arithmetic show here first, down "
@@ -196,14 +196,14 @@ COMPARISONS = (
         sample=lambda run, window: window.in_bins(run, run.rounds).select("cycle", "variance"),
         by=(Statistic(ks, "variance", 0.2), Statistic(mean, "variance", 0.02, "mean V")),
     ),
-    Comparison(
+    comparison(
         id="V3", name="pool_size", stage=6, tier=DIAG, upstream="V1", unless=quantities.no_bins,
         says="The size of the pool at each close.",
         why="V falls as the pool grows. Where V differs and the pool doesn't, the updates differ.",
         needs="agg_round.pool", rows=closes("pool"),
         by=(Statistic(ks, "pool", 0.2),),
     ),
-    Comparison(
+    comparison(
         id="V5", name="variance_gate", stage=6, upstream="V1 V2", over="bins",
         unless=quantities.without_gate,
         says="The variance gate opens equally often. Forced commits are left out.",
@@ -217,14 +217,14 @@ COMPARISONS = (
         ),
         by=(Statistic(mean, "passed", 0.05, "pass ratio", aligned=True),),
     ),
-    Comparison(
+    comparison(
         id="DK1", name="aggregation_goal", stage=6, upstream="V5", unless=quantities.no_bins,
         says="The number of updates K is the same at each close.",
         why="Where K follows the variance, a small difference of V changes the size of the cycles.",
         needs="agg_round.goal", rows=closes("goal"),
         by=(Statistic(ks, "goal", 0.2, "KS of K", setting=True),),
     ),
-    Comparison(
+    comparison(
         id="DK2", name="concurrency", stage=6, upstream="V5",
         says="The concurrency C is the same at each close.",
         why="C bounds how many clients are in flight, and so affects staleness and the order of "
@@ -232,7 +232,7 @@ COMPARISONS = (
         needs="agg_round.concurrency", rows=closes("concurrency"),
         by=(Statistic(ks, "concurrency", 0.2, "KS of C", setting=True),),
     ),
-    Comparison(
+    comparison(
         id="F13", name="utility", stage=7, upstream="S2 U3 L1",
         says="Accepted updates have the same statistical utility.",
         why="Utility-guided selectors and rates depend on it.",
@@ -240,7 +240,7 @@ COMPARISONS = (
         place="id {id}",
         by=(Statistic(ks, "utility", 0.2),),
     ),
-    Comparison(
+    comparison(
         id="G1", name="grad_norm", stage=7, upstream="S34 L1", over="bins",
         says="The aggregate of each round has the same norm.",
         why="Most of a forward gradient is noise, and its norm shows how much was averaged away. "
@@ -251,7 +251,7 @@ COMPARISONS = (
         ),
         by=(Statistic(ks, "grad_norm", 0.2),),
     ),
-    Comparison(
+    comparison(
         id="G2", name="updates_per_commit", stage=7, upstream="V1 DK1", over="bins",
         says="Each round averages the same number of updates.",
         why="The variance of a step falls with the number of updates in it.",
@@ -262,7 +262,7 @@ COMPARISONS = (
             Statistic(mean, "pool", 0.15, "mean pool", relative=True, aligned=True, setting=True),
         ),
     ),
-    Comparison(
+    comparison(
         id="G3", name="update_weights", stage=7, upstream="U3 L1",
         says="Accepted updates have the same weight, and the align gate lowers the same share of "
             "the weights.",

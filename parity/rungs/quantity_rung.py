@@ -5,8 +5,9 @@ it; for physical quantities they do so in both tiers. `parity.rungs.quantity_lis
 comparisons.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 import polars as pl
 
@@ -22,7 +23,6 @@ from parity.rung import (
     Rung,
     Span,
     Tier,
-    Unless,
     headline,
     measured,
     rung,
@@ -70,83 +70,64 @@ class Statistic:
         return self.measure(real, sim, self.tol, name=self.name, **options)
 
 
-@dataclass(frozen=True, slots=True, eq=False, kw_only=True)
-class Comparison:
-    """A quantity that should be equal in both runs, and the declaration of its rung.
+def comparison(
+    *,
+    says: str,
+    why: str,
+    rows: Rows,
+    by: tuple[Statistic, ...],
+    what: str = "cycles",
+    place: str = "cycle {cycle}",
+    sample: Rows | None = None,
+    tier: Tier = DIST,
+    domain: Domain = LOGICAL,
+    over: Span = "cycles",
+    **declared: Any,
+) -> Rung:
+    """Return the rung for a quantity that should be equal in both runs.
 
     says, why: the documentation of the rung.
-    needs, upstream: names, separated by spaces.
     rows: the table that must be equal in the exact tier.
     place: text that names a row of it, with the key columns in braces.
     what: what a row is, in the plural.
     sample: the table for the statistics, if it isn't `rows`.
+    declared: the other arguments of `parity.rung.rung`.
     """
 
-    id: str
-    name: str
-    stage: int
-    says: str
-    why: str
-    needs: str
-    upstream: str = ""
-    tier: Tier = DIST
-    domain: Domain = LOGICAL
-    over: Span = "cycles"
-    unless: Unless | None = None
-    rows: Rows
-    what: str = "cycles"
-    place: str = "cycle {cycle}"
-    sample: Rows | None = None
-    by: tuple[Statistic, ...]
+    @rung(tier=tier, domain=domain, over=over, **declared)
+    def compare(pair: Pair, window: Window) -> Finding:
+        if pair.exact and domain == LOGICAL and tier != DIAG:
+            return equal_rows(what, place, *(rows(run, window) for run in pair.runs))
+        real, sim = ((sample or rows)(run, window) for run in pair.runs)
+        if by[0].aligned and real.height != sim.height:
+            return skipped(f"real has {real.height} {what}, sim {sim.height}")
+        return _measure(by, tier, real, sim)
 
-    def rung(self) -> Rung:
-        """Return the comparison as a rung."""
-        where = {
-            DIAG: " with `--strict`",
-            DIST: " in the fidelity tier" if self.domain == LOGICAL else "",
-        }[self.tier]
-        doc = f"{self.says}\n\n{self.why}\n\nTolerance{where}: {', '.join(map(str, self.by))}."
-        declare = rung(
-            self.id,
-            self.name,
-            stage=self.stage,
-            tier=self.tier,
-            domain=self.domain,
-            needs=self.needs,
-            upstream=self.upstream,
-            over=self.over,
-            unless=self.unless,
-        )
-        return replace(declare(self._check), doc=doc)
+    where = {
+        DIAG: " with `--strict`",
+        DIST: " in the fidelity tier" if domain == LOGICAL else "",
+    }[tier]
+    return replace(compare, doc=f"{says}\n\n{why}\n\nTolerance{where}: {', '.join(map(str, by))}.")
 
-    def _check(self, pair: Pair, window: Window) -> Finding:
-        if pair.exact and self.domain == LOGICAL and self.tier != DIAG:
-            return equal_rows(self.what, self.place, *(self.rows(run, window) for run in pair.runs))
-        real, sim = ((self.sample or self.rows)(run, window) for run in pair.runs)
-        if self.by[0].aligned and real.height != sim.height:
-            return skipped(f"real has {real.height} {self.what}, sim {sim.height}")
-        return self._measure(real, sim)
 
-    def _measure(self, real: pl.DataFrame, sim: pl.DataFrame) -> Finding:
-        measures, constants = list[Measure](), list[str]()
-        for statistic in self.by:
-            one, two = statistic.values(real, sim)
-            empty = [side for side, values in (("real", one), ("sim", two)) if not values.len()]
-            if empty:
-                return skipped(f"{' and '.join(empty)}: no `{statistic.column}` to compare")
-            if not statistic.setting or one.n_unique() > 1 or two.n_unique() > 1:
-                measures.append(statistic.of(one, two))
-            elif one[0] != two[0]:
-                text = f"`{statistic.column}` is {one[0]} in real and {two[0]} in sim"
-                return not_equal(text, 1.0, min(one.len(), two.len()))
-            else:
-                constants.append(f"`{statistic.column}` is {one[0]} in both runs")
-        reason = "; ".join(dict.fromkeys(constants))
-        if not measures:
-            return all_equal(reason, min(real.height, sim.height))
-        return (
-            measured(*measures, reason=reason) if self.tier != DIAG else _show(headline(measures))
-        )
+def _measure(by: Sequence[Statistic], tier: Tier, real: pl.DataFrame, sim: pl.DataFrame) -> Finding:
+    measures, constants = list[Measure](), list[str]()
+    for statistic in by:
+        one, two = statistic.values(real, sim)
+        empty = [side for side, values in (("real", one), ("sim", two)) if not values.len()]
+        if empty:
+            return skipped(f"{' and '.join(empty)}: no `{statistic.column}` to compare")
+        if not statistic.setting or one.n_unique() > 1 or two.n_unique() > 1:
+            measures.append(statistic.of(one, two))
+        elif one[0] != two[0]:
+            text = f"`{statistic.column}` is {one[0]} in real and {two[0]} in sim"
+            return not_equal(text, 1.0, min(one.len(), two.len()))
+        else:
+            constants.append(f"`{statistic.column}` is {one[0]} in both runs")
+    reason = "; ".join(dict.fromkeys(constants))
+    if not measures:
+        return all_equal(reason, min(real.height, sim.height))
+    return measured(*measures, reason=reason) if tier != DIAG else _show(headline(measures))
 
 
 def _show(found: Measure) -> Finding:
