@@ -1,7 +1,7 @@
 """The selections of a run, each with what the selector knew at that moment."""
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from heapq import merge
@@ -9,6 +9,8 @@ from typing import Any
 
 import numpy as np
 
+from flame.config import Condition
+from flame.core.rng import derive
 from flame.errors import ConfigError
 from flame.methods import LocalSgd
 from parity.derived.eligible_clients import Pools, all_pools
@@ -28,25 +30,23 @@ class Reported:
 class RecordedChoice:
     """One selection. Its mappings are valid until the next one is made.
 
+    condition: of the run, before any of its `changes`.
     number: of earlier selections. round, version: of the model.
     slots: the free ones. eligible: number of clients to choose from.
     pool: returns their names; None if they can't be reconstructed.
     assigned: those who got an assignment before the next selection, each as often as it was drawn.
-    goal: of the condition.
     percentile: of Oort's pacer, if it is recorded.
-    is_secret: whether cohorts are drawn with another seed than the condition's.
     accepted, missed: each client's last accepted update, and the last time that it was too slow.
     last_chosen: the cycle in which this selector last chose a client.
     samples: of the clients for which the records have that number.
     earlier: number of earlier selections in its cycle.
-    drawn_from: all clients with `same_clients`; otherwise None.
     """
 
+    condition: Condition
     number: int
     cycle: int
     round: int
     version: int
-    seed: int
     policy: str
     chosen: list[str]
     places: list[int] | None
@@ -55,16 +55,16 @@ class RecordedChoice:
     eligible: int
     pool: Callable[[], list[str] | None]
     assigned: list[str]
-    opens_cycle: bool
-    is_secret: bool
     accepted: Mapping[str, Reported]
     missed: Mapping[str, Reported]
     last_chosen: Mapping[str, int]
     samples: Mapping[str, int]
-    goal: int
     percentile: float | None
-    earlier: int = 0
-    drawn_from: Sequence[str] | None = None
+    earlier: int
+
+    def derive(self, *path: int | str) -> int:
+        """Return the random number that the condition's seed gives for this path."""
+        return derive(self.condition.seed, *path)
 
 
 def choices_of(run: Run) -> Iterator[RecordedChoice]:
@@ -74,8 +74,6 @@ def choices_of(run: Run) -> Iterator[RecordedChoice]:
     coming, last_chosen = next(news, None), dict[str, int]()
     before: dict[str, Any] = {"cycle": None, "policy": None}
     earlier = 0
-    # Of a user's subclass of `DpMean`, a stored condition has only the settings.
-    is_private = hasattr(run.condition.aggregate, "secret_file")
     for number, row in enumerate(run.frame("selection").sort("_seq").iter_rows(named=True)):
         while coming is not None and coming[0] < row["_seq"]:
             _, is_accepted, node, reported = coming
@@ -85,11 +83,11 @@ def choices_of(run: Run) -> Iterator[RecordedChoice]:
             last_chosen = {}
         earlier = earlier + 1 if row["cycle"] == before["cycle"] else 0
         yield RecordedChoice(
+            run.condition,
             number,
             row["cycle"],
             row["round"],
             row["model_version"],
-            run.condition.seed,
             row["policy"],
             row["chosen"],
             row["places"],
@@ -98,16 +96,12 @@ def choices_of(run: Run) -> Iterator[RecordedChoice]:
             eligible=row["eligible"],
             pool=partial(_pool, run, number),
             assigned=assigned[number],
-            opens_cycle=row["cycle"] != before["cycle"],
-            is_secret=is_private,
             accepted=known[True],
             missed=known[False],
             last_chosen=last_chosen,
             samples=samples,
-            goal=run.condition.buffer_size,
             percentile=row["percentile"],
             earlier=earlier,
-            drawn_from=run.condition.nodes if run.condition.same_clients else None,
         )
         last_chosen.update(dict.fromkeys(row["chosen"], row["cycle"]))
         before = row

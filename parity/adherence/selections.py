@@ -12,7 +12,6 @@ from typing import Any
 
 import numpy as np
 
-from flame.core.rng import derive
 from flame.policies.select import Random
 from parity.adherence.recorded_selections import RecordedChoice, choices_of
 from parity.adherence.selection_scores import RepeatedPacer, by_oort, by_reported_loss, by_scores
@@ -101,7 +100,7 @@ def _uniformly(rule: Any, choice: RecordedChoice) -> Iterator[str]:
         raise Unknowable("releases up to 0.4 don't record `selection.places`")
     swapped, drawn = dict[int, int](), set[int]()
     for step in range(len(choice.chosen)):
-        other = step + derive(choice.seed, "select", choice.number, step) % (choice.eligible - step)
+        other = step + choice.derive("select", choice.number, step) % (choice.eligible - step)
         drawn.add(swapped.get(other, other))
         swapped[other] = swapped.get(step, step)
     if drawn != set(choice.places):
@@ -109,12 +108,12 @@ def _uniformly(rule: Any, choice: RecordedChoice) -> Iterator[str]:
 
 
 def _at_random(rule: Any, choice: RecordedChoice) -> Iterator[str]:
-    if choice.drawn_from is None or rule.every != "cycle":
+    if not choice.condition.same_clients or rule.every != "cycle":
         return _by_turn(rule, choice)
     path = "cohort", choice.cycle, choice.earlier
     if rule.by == "samples":
         return _by_samples(choice, *path)
-    return _first_of_all(choice, choice.drawn_from, key=derive(choice.seed, *path))
+    return _first_of_all(choice, choice.condition.nodes, key=choice.derive(*path))
 
 
 def _first_of_all(choice: RecordedChoice, nodes: Sequence[str], key: int) -> Iterator[str]:
@@ -140,14 +139,14 @@ def _by_turn(rule: Any, choice: RecordedChoice) -> Iterator[str]:
         return _by_samples(choice, "select", turn)
     if rule.every == "cycle":
         return _uniformly(rule, choice)
-    ranked = sorted(_pool(choice), key=lambda node: derive(choice.seed, "select", turn, node))
+    ranked = sorted(_pool(choice), key=lambda node: choice.derive("select", turn, node))
     return _compare(choice, ranked)
 
 
 def _by_samples(choice: RecordedChoice, *path: int | str) -> Iterator[str]:
     """Repeat the race among the clients whose number of samples is known."""
     races = {
-        node: log((derive(choice.seed, *path, node) + 1.0) / 2.0**64) / samples
+        node: log((choice.derive(*path, node) + 1.0) / 2.0**64) / samples
         for node in _pool(choice)
         if (samples := choice.samples.get(node))
     }
@@ -161,15 +160,16 @@ def _by_samples(choice: RecordedChoice, *path: int | str) -> Iterator[str]:
 
 
 def _by_coins(rule: Any, choice: RecordedChoice) -> Iterator[str]:
-    if not choice.opens_cycle:
+    if choice.earlier:
         yield from _uniformly(rule, choice)
         return
-    if choice.is_secret:
+    # Of a user's subclass of `DpMean`, a stored condition has only the settings.
+    if hasattr(choice.condition.aggregate, "secret_file"):
         raise Unknowable("`aggregate: dp` draws cohorts with a seed of its own")
     pool = _pool(choice)
     for toss in count():
         path = ("select", choice.number, "coin", toss)
-        heads = sorted(n for n in pool if derive(choice.seed, *path, n) < rule.rate * 2**64)
+        heads = sorted(n for n in pool if choice.derive(*path, n) < rule.rate * 2**64)
         if heads:
             break
     if heads != sorted(choice.chosen):
@@ -177,10 +177,11 @@ def _by_coins(rule: Any, choice: RecordedChoice) -> Iterator[str]:
 
 
 def _with_replacement(rule: Any, choice: RecordedChoice) -> Iterator[str]:
-    if not choice.opens_cycle:
+    if choice.earlier:
         yield from _by_turn(Random(by=rule.by), choice)
         return
-    numbers = [derive(choice.seed, "select", choice.number, draw) for draw in range(choice.goal)]
+    draws = range(choice.condition.buffer_size)
+    numbers = [choice.derive("select", choice.number, draw) for draw in draws]
     if rule.by == "uniform":
         name_at = dict(zip(choice.places or (), choice.chosen, strict=True))
         drawn = [name_at.get(number % choice.eligible, "another") for number in numbers]
