@@ -1,6 +1,7 @@
 """Whether the code that made a run is still the code that is here: flame's, and the user's."""
 
-from dataclasses import dataclass
+from functools import reduce
+from operator import or_
 
 from flame.store.flame_code import CodeEdits
 from flame.store.provenance import baseline_digest, flame_edits, origin_of
@@ -8,20 +9,10 @@ from flame.store.run_differences import edits_of_user
 from parity.run_pair import Pair, Run
 
 
-@dataclass(frozen=True, slots=True)
-class Edits:
-    """What has changed since a run."""
-
-    of_flame: CodeEdits
-    of_user: tuple[str, ...]
-
-    def __bool__(self) -> bool:
-        return bool(self.of_flame or self.of_user)
-
-
-def edits_since(run: Run) -> Edits:
-    """Compare the code that a run has recorded with today's."""
-    return Edits(flame_edits(run.dir), tuple(edits_of_user(run.dir)))
+def edits_since(run: Run) -> dict[str, CodeEdits]:
+    """Return what has changed since a run, by whose code it is; empty if nothing has."""
+    found = {"flame's": flame_edits(run.dir), "your": CodeEdits(files=(*edits_of_user(run.dir),))}
+    return {owner: edits for owner, edits in found.items() if edits}
 
 
 def changed_code(pair: Pair) -> str | None:
@@ -33,11 +24,10 @@ def changed_code(pair: Pair) -> str | None:
         return f"flame's baseline `{name}` has changed since; run both again (`--mode both`)"
     if not outdated:
         return None
-    owners = ["flame's"] if any(edits.of_flame for edits in outdated.values()) else []
-    owners += ["your"] if any(edits.of_user for edits in outdated.values()) else []
+    owners = sorted({owner for edits in outdated.values() for owner in edits})
     where = CodeEdits()
     for edits in outdated.values():
-        where |= edits.of_flame | CodeEdits(files=edits.of_user)
+        where = reduce(or_, edits.values(), where)
     mode = "both" if len(outdated) == 2 else next(iter(outdated))
     since, again = {
         "both": ("both runs", "both"),
