@@ -39,6 +39,8 @@ def _advances(run: Run) -> pl.DataFrame:
 
 MEASURED = ("fetch", "decode", "queue", "to_device", "compute", "to_host", "hold", "encode", "send")
 """Phases of a job, in order. Not every job has all of them."""
+LIFE = ["id", "trainer", "_incarnation"]
+"""Key of one job. A restarted worker answers again with the same id and another incarnation."""
 
 
 def phases_of(run: Run) -> pl.DataFrame:
@@ -55,3 +57,17 @@ def phases_of(run: Run) -> pl.DataFrame:
 def with_phases(run: Run, *names: str) -> pl.DataFrame:
     """Return the columns `names` of the trainer_round records, and the phases of each."""
     return run.frame("trainer_round", *names).hstack(run.derived(phases_of))
+
+
+def answered_jobs(run: Run) -> pl.DataFrame:
+    """Return the measured jobs that one incarnation of a client both received and answered.
+
+    Columns: those of `LIFE`, the phases, due_ns, and `recv` and `sent` in ns on the worker's clock.
+    """
+    measured = with_phases(run, *LIFE, "phases").drop_nulls("phases").drop("phases")
+    received = run.frame("task_recv", *LIFE, "due_ns", "_t_ns").rename({"_t_ns": "recv"})
+    sent = run.frame("task_send", *LIFE, "_t_ns").rename({"_t_ns": "sent"})
+    jobs = measured.unique(LIFE, keep="first", maintain_order=True)
+    for times in (received, sent):
+        jobs = jobs.join(times.unique(LIFE, keep="first"), on=LIFE, maintain_order="left")
+    return jobs

@@ -13,15 +13,13 @@ from flame.config.rounds import all_stay, waits_for_all
 from flame.policies.plugins import is_external
 from parity.derived.assignment_ledger import ledger_of
 from parity.derived.availability import has_rule
-from parity.derived.durations import with_phases
+from parity.derived.durations import LIFE, answered_jobs
 from parity.derived.round_rules import straggler_ids
 from parity.measures.statistics import ALPHA, quantile_share
 from parity.run_pair import Run
 from parity.rungs.lags import JITTER_S
 from parity.single_run_checks import CheckResult
 
-LIFE = ["id", "trainer", "_incarnation"]
-"""Key of one job. A restarted worker answers again with the same id and another incarnation."""
 SHARE = 0.01
 """Share of the updates that may miss their time by more than the jitter."""
 
@@ -115,29 +113,11 @@ def slacks(run: Run) -> pl.DataFrame:
         "id", origin="stamp_ns" if run.condition.pacing == "relative" else "_t_ns"
     )
     took = pl.sum_horizontal(pl.col(IN_COMPUTE).fill_null(0.0))
-    busy = (
-        with_phases(run, *LIFE, "phases")
-        .drop_nulls("phases")
-        .select(*LIFE, busy_s=took)
-        .unique(LIFE, keep="first")
-    )
-    received = (
-        run.frame("task_recv", *LIFE, "due_ns", "_t_ns")
-        .rename({"_t_ns": "recv"})
-        .unique(LIFE, keep="first")
-    )
-    sent = (
-        run.frame("task_send", *LIFE, "_t_ns").rename({"_t_ns": "sent"}).unique(LIFE, keep="first")
-    )
-    jobs = (
-        sent.join(received, on=LIFE)
-        .join(busy, on=LIFE)
-        .join(stepped, on="id")
-        .join(run.frame("comm", "id", "payload").filter(payload="resend"), on="id", how="anti")
-    )
+    resent = run.frame("comm", "id", "payload").filter(payload="resend")
+    jobs = answered_jobs(run).join(stepped, on="id").join(resent, on="id", how="anti")
     may_leave = pl.max_horizontal(
         pl.col("recv") + pl.col("due_ns") - pl.col("origin"),
-        pl.col("recv") + pl.col("busy_s") * 1e9,
+        pl.col("recv") + took * 1e9,
     )
     return (
         jobs.select("id", "trainer", slack_s=(pl.col("sent") - may_leave) / 1e9)

@@ -6,7 +6,7 @@ import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
-from parity.derived.durations import MEASURED, phases_of, with_phases
+from parity.derived.durations import MEASURED, answered_jobs, phases_of, with_phases
 from parity.measures.statistics import ALPHA, judge_tail, quantile_share
 from parity.plot_data import SampleExhibit
 from parity.run_pair import Pair, Run, Window
@@ -222,23 +222,8 @@ def check_phase_sums(run: Run) -> CheckResult:
 
 
 def _jobs(run: Run) -> pl.DataFrame:
-    """Return the jobs that one incarnation of a client both received and answered."""
-    keys = ["id", "trainer", "_incarnation"]
-    received, sent = (
-        run.frame(kind, *keys, "_t_ns").rename({"_t_ns": "at"}).unique(keys, keep="first")
-        for kind in ("task_recv", "task_send")
-    )
-    walls = received.join(sent, on=keys, suffix="_sent").select(
-        *keys, wall=(pl.col("at_sent") - pl.col("at")) / 1e9
-    )
-    records = (
-        with_phases(run, *keys, "phases")
-        .select(*keys, *CLIENT, measured=pl.col("phases").is_not_null())
-        .filter(pl.struct(keys).is_first_distinct(), "measured")
-    )
-    return _phase_totals(
-        records.join(walls, on=keys, maintain_order="left").rename({"id": "number"}), CLIENT
-    )
+    wall = (pl.col("sent") - pl.col("recv")) / 1e9
+    return _phase_totals(answered_jobs(run).with_columns(number="id", wall=wall), CLIENT)
 
 
 def _cycles(run: Run) -> pl.DataFrame:
