@@ -22,6 +22,7 @@ tolerance, and a larger one would have been noticed. Otherwise neither.
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from math import cbrt, ceil, comb
 from typing import Protocol
 
@@ -254,7 +255,7 @@ def _measure(
     one, two = (np.arange(side.size) // block for side in (real, sim))
     many = int(one[-1]) + 1, int(two[-1]) + 1
     places, values = np.concatenate([one, many[0] + two]), np.concatenate([real, sim])
-    shuffle = _swap_sides(many[0]) if aligned else _redistribute_blocks(*many)
+    shuffle = partial(_swap_sides, many[0]) if aligned else partial(_redistribute_blocks, *many)
     effect = _effect(statistic, real, sim)
     null = _null(statistic, values, places, shuffle, LOOK)
     if chance_of(null, effect) <= 2 * ALPHA:
@@ -327,25 +328,19 @@ def _attainable(one: int, two: int, aligned: bool) -> float:
     return (2 if one == two else 1) / comb(one + two, one)
 
 
-def _swap_sides(blocks: int) -> Shuffle:
+def _swap_sides(blocks: int, generator: np.random.Generator, draws: int) -> NDArray[np.bool_]:
     """Exchange real and simulated values in randomly chosen blocks."""
-
-    def shuffle(generator: np.random.Generator, draws: int) -> NDArray[np.bool_]:
-        kept = generator.integers(0, 2, (draws, blocks), dtype=np.int8).astype(bool)
-        return np.concatenate([kept, ~kept], axis=1)
-
-    return shuffle
+    kept = generator.integers(0, 2, (draws, blocks), dtype=np.int8).astype(bool)
+    return np.concatenate([kept, ~kept], axis=1)
 
 
-def _redistribute_blocks(one: int, two: int) -> Shuffle:
+def _redistribute_blocks(
+    one: int, two: int, generator: np.random.Generator, draws: int
+) -> NDArray[np.bool_]:
     """Distribute the blocks of both runs at random, as many to the real run as it had."""
-
-    def shuffle(generator: np.random.Generator, draws: int) -> NDArray[np.bool_]:
-        labels = np.zeros((draws, one + two), bool)
-        labels[:, :one] = True
-        return generator.permuted(labels, axis=1)
-
-    return shuffle
+    labels = np.zeros((draws, one + two), bool)
+    labels[:, :one] = True
+    return generator.permuted(labels, axis=1)
 
 
 @dataclass(frozen=True, slots=True)
