@@ -263,10 +263,9 @@ def _has(path: Path, node: str) -> bool:
 def _from_journal(run: Run, view: View) -> ReleasedUpdates:
     if why := why_not_replayed(run):
         return ReleasedUpdates(note=why)
-    found, reader = ReleasedUpdates(effects=partial(_effects, run, view)), _Steps(view)
+    found = ReleasedUpdates(effects=partial(_effects, run, view))
     try:
-        for step in journal_steps(run, "aggregator"):
-            reader.take(step, found)
+        _take_steps(journal_steps(run, "aggregator"), view, found)
     except (CorruptFile, Divergence) as error:
         found.note = str(error)
     if found.last is None:
@@ -274,55 +273,38 @@ def _from_journal(run: Run, view: View) -> ReleasedUpdates:
     return found
 
 
-class _Steps:
-    """Turns journal steps into rows.
+def _take_steps(steps: Iterable[dict[str, Any]], view: View, found: ReleasedUpdates) -> None:
+    """Turn journal steps into rows.
 
     An update arrives in one step and is released in another, so arrived content is kept until then.
     """
-
-    def __init__(self, view: View) -> None:
-        self._view = view
-        self._arrived: dict[tuple[int, str, int], str] = {}
-        self._cycle = 0
-
-    def take(self, step: dict[str, Any], found: ReleasedUpdates) -> None:
+    arrived, cycle = dict[tuple[int, str, int], str](), 0
+    for step in steps:
         event, number, now = step["event"], step["seq"], step["now"]
-        self._arrive(event, number, found)
-        effects = [effect for effect in step["effects"] or [] if self._view.judges(effect)]
+        if event["kind"] == "received":
+            message = event["msg"]
+            found.received.setdefault(message["id"], number)
+            tensors = message.get("payload", {}).get("tensors", {})
+            marks = {mark_of(each["blob"]) for each in tensors.values()}
+            found.hashes[message["id"]] = marks - {""}
+            arrived.setdefault((UPDATE, event["src"], message["id"]), view.digest(message))
+        elif event["kind"] == "compute_done":
+            arrived.setdefault((EVAL, "", event["job"]), view.digest(event["result"]))
+        elif event["kind"] == "stop_asked" or (event["kind"] == "peer_down" and not view.twins):
+            key: Key = now, INTRUSION, event.get("node", ""), 0
+            found.rows.append(ReleasedRow(key, event["why"], cycle, number, now))
+        effects = [effect for effect in step["effects"] or [] if view.judges(effect)]
         cycles = {
             each["record"]["id"]: each["record"]["at"]["cycle"]
             for each in effects
             if _emits(each, "accepted")
         }
-        if event["kind"] == "stop_asked" or (event["kind"] == "peer_down" and not self._view.twins):
-            why = event["why"]
-            found.rows.append(
-                ReleasedRow(
-                    (now, INTRUSION, event.get("node", ""), 0), why, self._cycle, number, now
-                )
-            )
         for stamp, rank, node, row in step["released"]:
-            if rank != EVAL or self._view.evals:
-                content = self._arrived.pop((rank, node, row), "")
-                found.rows.append(
-                    ReleasedRow(
-                        (stamp, rank, node, row), content, cycles.get(row, self._cycle), number, now
-                    )
-                )
+            if rank != EVAL or view.evals:
+                key, content = (stamp, rank, node, row), arrived.pop((rank, node, row), "")
+                found.rows.append(ReleasedRow(key, content, cycles.get(row, cycle), number, now))
         found.last = number
-        self._cycle += sum(_emits(effect, "agg_round") for effect in effects)
-
-    def _arrive(self, event: dict[str, Any], number: int, found: ReleasedUpdates) -> None:
-        if event["kind"] == "received":
-            found.received.setdefault(event["msg"]["id"], number)
-            tensors = event["msg"].get("payload", {}).get("tensors", {})
-            marks = {mark_of(each["blob"]) for each in tensors.values()}
-            found.hashes[event["msg"]["id"]] = marks - {""}
-            self._arrived.setdefault(
-                (UPDATE, event["src"], event["msg"]["id"]), self._view.digest(event["msg"])
-            )
-        elif event["kind"] == "compute_done":
-            self._arrived.setdefault((EVAL, "", event["job"]), self._view.digest(event["result"]))
+        cycle += sum(_emits(effect, "agg_round") for effect in effects)
 
 
 def _effects(run: Run, view: View) -> Iterator[StepEffect]:
