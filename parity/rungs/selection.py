@@ -83,12 +83,8 @@ def selection_determinism(pair: Pair, window: Window) -> Finding:
         f" choices from the same pool{first}"
     )
     if not pair.exact and not real["policy"].is_in(BY_POOL).all():
-        return Finding(
-            None,
-            f"{text} (not enforced: `{real['policy'][0]}` depends on more than the pool)",
-            effect=desynced / n,
-            n=n,
-        )
+        why = f"`{real['policy'][0]}` depends on more than the pool"
+        return _not_enforced(text, why, desynced / n, n)
     count = wrong.height if pair.exact else desynced
     if not count:
         return all_equal(text, n)
@@ -97,6 +93,10 @@ def selection_determinism(pair: Pair, window: Window) -> Finding:
         for one, two in wrong.head(3).select("chosen", "chosen_sim").iter_rows()
     ]
     return not_equal(text, count / n, n, shown)
+
+
+def _not_enforced(text: str, why: str, effect: float, n: int) -> Finding:
+    return Finding(None, f"{text} (not enforced: {why})", effect=effect, n=n)
 
 
 def _differing(real: pl.DataFrame, sim: pl.DataFrame) -> pl.DataFrame:
@@ -146,20 +146,10 @@ def selection(pair: Pair, window: Window) -> Finding:
     text = f"mean Jaccard {effect:.2f} over {n} selections"
     settled = pl.col("policy").is_in(BY_POOL) | (pl.col("chosen").list.len() == pl.col("eligible"))
     if not all(side.select(settled.all()).item() for side in (real, sim)):
-        return Finding(
-            None,
-            f"{text} (not enforced: `{real['policy'][0]}` draws at random)",
-            effect=effect,
-            n=n,
-        )
+        return _not_enforced(text, f"`{real['policy'][0]}` draws at random", effect, n)
     alike = overlaps.filter(real["eligible_fp"][:n] == sim["eligible_fp"][:n])
     if not alike.len():
-        return Finding(
-            None,
-            f"{text} (not enforced: arrivals decide, and no two pools are equal)",
-            effect=effect,
-            n=n,
-        )
+        return _not_enforced(text, "arrivals decide, and no two pools are equal", effect, n)
     effect = fmean(alike)
     text = f"mean Jaccard {effect:.2f} over {alike.len()} of {n} selections with equal pools"
     return Finding(effect >= OVERLAP, text, effect, OVERLAP, n)
