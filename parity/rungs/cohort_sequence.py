@@ -183,27 +183,18 @@ def _complete(pair: Pair, window: Window) -> Finding:
 
     Differences are allowed if an intrusion or `--max-bin` limited the window.
     """
-    closes = {run.side: run.rounds.height for run in pair.runs}
+    real, sim = (run.rounds.height for run in pair.runs)
     by_rules = all(run.verdict is not None and run.verdict.verdict in BY_RULES for run in pair.runs)
-    if by_rules and not window.limited and closes["real"] != closes["sim"]:
-        reason = (
-            f"real closed {closes['real']} {pair.word}s, sim {closes['sim']}; the first"
-            f" {window.cycles} are equal"
-        )
-        return not_equal(
-            reason,
-            1.0,
-            max(closes.values()),
-            [*(f"{run.side}: {_end(run)}" for run in pair.runs), _hint(pair)],
-        )
-    if pair.exact and by_rules and not window.limited and pair.real.ending != pair.sim.ending:
-        detail = [f"{run.side}: {_end(run)}" for run in pair.runs]
-        return not_equal(
-            f"the {pair.word}s are equal, and the runs ended for different reasons",
-            1.0,
-            window.cycles,
-            detail,
-        )
+    if by_rules and not window.limited:
+        ends = [f"{run.side}: {_end(run)}" for run in pair.runs]
+        if real != sim:
+            reason = (
+                f"real closed {real} {pair.word}s, sim {sim}; the first {window.cycles} are equal"
+            )
+            return not_equal(reason, 1.0, max(real, sim), [*ends, _hint(pair)])
+        if pair.exact and pair.real.ending != pair.sim.ending:
+            reason = f"the {pair.word}s are equal, and the runs ended for different reasons"
+            return not_equal(reason, 1.0, window.cycles, ends)
     return all_equal(f"{window.cycles} {pair.word}s and their models are equal", window.cycles)
 
 
