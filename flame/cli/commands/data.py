@@ -2,11 +2,11 @@
 
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
-from flame.cli.options import Sets, over_zero
+from flame.cli.options import Sets, over_zero, panel
 from flame.errors import ConfigError
 
 data_app = typer.Typer(no_args_is_help=True, help="Prepare data sets and their partitions.")
@@ -20,10 +20,7 @@ Alpha = Annotated[
     float | None,
     typer.Option(metavar="A", help="Concentration of niid_label or dirichlet.", callback=over_zero),
 ]
-
-
-def _origin(*names: str, **rest: Any) -> Any:
-    return typer.Option(*names, rich_help_panel="Your own data", **rest)
+_origin = panel("Your own data")
 
 
 @data_app.command("prepare")
@@ -48,48 +45,41 @@ def data_prepare(
     file: Annotated[
         Path | None,
         _origin(
+            "FILE",
+            "CSV, TSV, JSON lines, Parquet, Arrow or LEAF's JSON: a file or a folder.",
             "--file",
             "--csv",
-            metavar="FILE",
-            help="CSV, TSV, JSON lines, Parquet, Arrow or LEAF's JSON: a file or a folder.",
         ),
     ] = None,
     text_col: Annotated[
         list[str] | None,
-        _origin(metavar="COLUMN", help="Name, or number from 1, of a column of texts; repeatable."),
+        _origin("COLUMN", "Name, or number from 1, of a column of texts; repeatable."),
     ] = None,
     label_col: Annotated[
         str | None,
-        _origin(metavar="COLUMN", help="The one with labels. Both also apply to --from-hub."),
+        _origin("COLUMN", "The one with labels. Both also apply to --from-hub."),
     ] = None,
     client_col: Annotated[
         str | None,
-        _origin(metavar="COLUMN", help="The column with owners, for `partition: column`."),
+        _origin("COLUMN", "The column with owners, for `partition: column`."),
     ] = None,
     encoding: Annotated[
-        str | None, _origin(metavar="NAME", help="Of files that aren't Unicode, such as cp1252.")
+        str | None, _origin("NAME", "Of files that aren't Unicode, such as cp1252.")
     ] = None,
     test_file: Annotated[
         Path | None,
-        _origin(
-            "--test-file",
-            "--test-csv",
-            metavar="FILE",
-            help="Test data; by default a tenth of the rows.",
-        ),
+        _origin("FILE", "Test data; by default a tenth of the rows.", "--test-file", "--test-csv"),
     ] = None,
     from_hub: Annotated[
         str | None,
-        _origin(metavar="NAME", help="A hub data set, `NAME:CONFIG`, or a folder."),
+        _origin("NAME", "A hub data set, `NAME:CONFIG`, or a folder."),
     ] = None,
-    h5: Annotated[
-        Path | None, _origin(metavar="FILE", help="A FedNLP data file, with its partitions.")
-    ] = None,
+    h5: Annotated[Path | None, _origin("FILE", "A FedNLP data file, with its partitions.")] = None,
     shards: Annotated[
-        Path | None, _origin(metavar="DIR", help="Token ids: train-*.npz, test-*.npz, meta.json.")
+        Path | None, _origin("DIR", "Token ids: train-*.npz, test-*.npz, meta.json.")
     ] = None,
     partition_h5: Annotated[
-        Path | None, _origin(metavar="FILE", help="Its partitions, if they are in another folder.")
+        Path | None, _origin("FILE", "Its partitions, if they are in another folder.")
     ] = None,
     into: Into = None,
 ) -> None:

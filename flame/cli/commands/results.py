@@ -2,18 +2,26 @@
 
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, Literal, get_args
+from typing import Annotated, Literal, get_args
 
 import typer
 
 from flame.cli import consoles
 from flame.cli.commands.run import given_parameters
 from flame.cli.consoles import say
-from flame.cli.options import ExperimentsFile, RerunOutdated, RunPath, RunsFolder, complete_runs
+from flame.cli.options import (
+    ExperimentsFile,
+    RerunOutdated,
+    RunPath,
+    RunsFolder,
+    complete_runs,
+    panel,
+)
 from flame.cumulative_costs import Axis
 from flame.errors import ConfigError
 
 export_app = typer.Typer(no_args_is_help=True, help="Export runs for other programs.")
+_render = panel("Style")
 
 Into = Annotated[
     Path,
@@ -51,10 +59,6 @@ def _names(metrics: str | None) -> list[str] | None:
     return None if metrics is None else [name.strip() for name in metrics.split(",")]
 
 
-def _render(*names: str, **rest: Any) -> Any:
-    return typer.Option(*names, rich_help_panel="Style", **rest)
-
-
 def figs(
     file: Annotated[
         Path, typer.Argument(metavar="FIGS", help="The description of the figures.")
@@ -82,15 +86,13 @@ def figs(
     smooth: Annotated[
         float,
         _render(
-            metavar="N",
-            min=0,
-            help="A running mean over N points of a curve; below 1, an exponential average.",
+            "N", "A running mean over N points of a curve; below 1, an exponential average.", min=0
         ),
     ] = 0,
     cutoff_mode: Annotated[
-        Literal["none", "peak_acc", "last_improvement"], _render(help="Where to end the curves.")
+        Literal["none", "peak_acc", "last_improvement"], _render(None, "Where to end the curves.")
     ] = "none",
-    blind: Annotated[bool, _render("--blind", help="Hide the name of your own system.")] = False,
+    blind: Annotated[bool, _render(None, "Hide the name of your own system.", "--blind")] = False,
     yes: Annotated[
         bool, typer.Option("--yes", "-y", help="Make missing runs without asking.")
     ] = False,
