@@ -9,7 +9,7 @@ import typer
 
 from flame.cli import consoles
 from flame.cli.commands.run import given_parameters
-from flame.cli.consoles import BAD, WELL, err, out, say
+from flame.cli.consoles import BAD, WELL, say
 from flame.cli.options import (
     Device,
     Force,
@@ -109,7 +109,7 @@ def twin(
     from flame.launch.replicate import open_run
 
     trust_if_asked(run, trust_code)
-    return compare_with_twin(open_run(run).path, out(), err(), device).exit_code
+    return compare_with_twin(open_run(run).path, device).exit_code
 
 
 def replicate(
@@ -189,4 +189,4 @@ def calibrate(
     typed = given_parameters(context) - {"given", "out", "force"}
     if calibration.is_run_set(given, experiments, typed):
         return calibration.make_and_fit(str(given[0]), flags, typed)
-    return calibration.calibrate(given, out, consoles.out(), force=force)
+    return calibration.calibrate(given, out, force=force)

@@ -5,7 +5,6 @@ from typing import Annotated
 
 import typer
 
-from flame.cli import consoles
 from flame.cli.consoles import BAD, WELL
 from flame.cli.options import RunsFolder, Yes, complete_runs
 
@@ -38,13 +37,7 @@ def list_runs(
     from flame.cli.screens.run_list import show_runs
     from flame.launch.folder.prune_command import known_verdict
 
-    show_runs(
-        runs,
-        consoles.out(),
-        only or (),
-        [known_verdict(each) for each in verdict or ()],
-        sizes=size,
-    )
+    show_runs(runs, only or (), [known_verdict(each) for each in verdict or ()], sizes=size)
 
 
 @runs_app.command("prune")
@@ -73,20 +66,14 @@ def prune_runs(
     from flame.cli.screens.run_list import prune
     from flame.launch.folder.prune_command import parse_rules
 
-    return prune(
-        runs,
-        parse_rules(keep, older_than, verdict or ()),
-        consoles.out(),
-        yes=yes,
-        dry_run=dry_run,
-    )
+    return prune(runs, parse_rules(keep, older_than, verdict or ()), yes=yes, dry_run=dry_run)
 
 
 def status(runs: RunsFolder = Path("runs")) -> int:
     """Show running, crashed and unreadable runs, and processes left by earlier runs."""
     from flame.cli.screens.run_list import show_status
 
-    return show_status(runs, consoles.out())
+    return show_status(runs)
 
 
 def stop(

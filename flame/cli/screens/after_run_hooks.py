@@ -15,6 +15,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.text import Text
 
+from flame.cli.consoles import err
 from flame.errors import ConfigError, unknown
 from flame.store.rundir import RunName
 
@@ -40,34 +41,36 @@ def parse_hooks(text: str | None, mode: str) -> frozenset[str]:
     return frozenset(names)
 
 
-def carry_out(hooks: frozenset[str], ended: Sequence[Path], out: Console, err: Console) -> bool:
+def carry_out(hooks: frozenset[str], ended: Sequence[Path], out: Console) -> bool:
     """Run the hooks that need all runs. Returns whether they found no problem."""
     well = True
     if "sanity" in hooks and ended:
-        well &= _sane(ended, err)
+        well &= _sane(ended)
     if "plot" in hooks and ended:
-        well &= _plot(ended, out, err)
+        well &= _plot(ended, out)
     return well
 
 
-def _sane(ended: Sequence[Path], err: Console) -> bool:
+def _sane(ended: Sequence[Path]) -> bool:
     from flame.cli.screens.parity import validate
 
     try:
         return validate(ended) == 0
     except Exception as error:  # an error in a check must not hide the closing table
-        err.print(Text(f"not checked: {type(error).__name__}: {error}", "bold red"))
+        err().print(Text(f"not checked: {type(error).__name__}: {error}", "bold red"))
         return False
 
 
-def _plot(ended: Sequence[Path], out: Console, err: Console) -> bool:
+def _plot(ended: Sequence[Path], out: Console) -> bool:
     """Draw all runs in a separate process, as drawing needs large libraries."""
     newest = ended[-1]
     folder = newest.parent / f"{newest.name.partition('_')[0]}_curves"
     named = (f"{_label(path)}={path}" for path in ended)
     command = [sys.executable, "-m", "flame.cli", "plot", "--out", str(folder), *named]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    (out if done.returncode == 0 else err).print(done.stdout + done.stderr, soft_wrap=True, end="")
+    (out if done.returncode == 0 else err()).print(
+        done.stdout + done.stderr, soft_wrap=True, end=""
+    )
     return done.returncode == 0
 
 

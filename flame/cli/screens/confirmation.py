@@ -7,8 +7,6 @@ from enum import Enum, auto
 from io import StringIO
 from logging import INFO
 
-from rich.console import Console
-
 from flame.cli import consoles, debugger
 from flame.cli.consoles import BAD, REFUSED, WELL, say
 from flame.cli.screens.preflight import gate, show, show_problems
@@ -90,15 +88,15 @@ def has_breakpoints(plan: RunPlan) -> bool:
 
 def check(plans: Sequence[RunPlan], flags: MakingFlags) -> Findings:
     """Print the pre-flight of one plan, or of all points of a sweep."""
-    err, (plan, *others) = consoles.err(), plans
+    plan, *others = plans
     is_sweep = plan.point is not None
     is_debugged = not is_sweep and has_breakpoints(plan)
-    with nullcontext(StringIO()) if is_debugged else debugger.quietly(err) as printed:
+    with nullcontext(StringIO()) if is_debugged else debugger.quietly() as printed:
         found = examine(plan, *others, sweep=flags.clean, dry=flags.dry_run)
     if is_sweep:
-        _show_problems(found, err, flags)
+        _show_problems(found, flags)
         return found
-    console = consoles.out() if flags.dry_run else err
+    console = consoles.out() if flags.dry_run else consoles.err()
     if flags.verbose:
         show(plan, found, console, force=flags.force)
     else:
@@ -106,19 +104,19 @@ def check(plans: Sequence[RunPlan], flags: MakingFlags) -> Findings:
             show_briefly(plan, found, console)
         if found.issues or flags.dry_run:
             show_problems(found, console, force=flags.force)
-    debugger.show_failed_trials(found, printed.getvalue(), err, verbose=flags.verbose)
+    debugger.show_failed_trials(found, printed.getvalue(), verbose=flags.verbose)
     if plan.sim and not (flags.dry_run or is_refused(found.issues, flags.force)):
         print(printed.getvalue(), end="")  # the run won't repeat the calls that printed this
     return found
 
 
-def _show_problems(found: Findings, err: Console, flags: MakingFlags) -> None:
+def _show_problems(found: Findings, flags: MakingFlags) -> None:
     for note in found.notes:
         say(f"note: {note}")
     for caution in found.cautions:
         say(f"warning: {caution}")
     if found.issues:
-        err.print(gate(found.issues, flags.force))
+        consoles.err().print(gate(found.issues, flags.force))
 
 
 def _is_wanted(count: int, flags: MakingFlags) -> bool:

@@ -99,9 +99,9 @@ class BatchOutcome:
                 self.score_name = opened.score_name
                 self.scored_round = opened.unscored_rounds and run.commits - opened.unscored_rounds
 
-    def fail(self, error: str, err: Console) -> None:
+    def fail(self, error: str) -> None:
         self.broke = error
-        err.print(Text("  CRASH ", "bold red").append(error, "default"))
+        consoles.err().print(Text("  CRASH ", "bold red").append(error, "default"))
 
 
 @dataclass(slots=True)
@@ -138,18 +138,14 @@ def show_ending(pairs: list[BatchPair], planned: int, flags: MakingFlags, out: C
     if going_on and (left or any(end.verdict in ("INTERRUPTED", "WALL_CEILING") for end in ends)):
         err.out(f"to go on: {going_on}", highlight=False)  # on one line, so that it can be pasted
     paths = [end.run.path for end in ends if end.run and not end.is_twin]
-    return (
-        after_run_hooks.carry_out(after, paths, out, err)
-        and not left
-        and all(p.well for p in pairs)
-    )
+    return after_run_hooks.carry_out(after, paths, out) and not left and all(p.well for p in pairs)
 
 
 class _Labelled(Plain):
     """Lines of progress that say which of several runs they are about."""
 
-    def __init__(self, condition: Condition, err: Console, printed: Printed) -> None:
-        super().__init__(condition.stop, cast(TextIO, err.file))
+    def __init__(self, condition: Condition, printed: Printed) -> None:
+        super().__init__(condition.stop, cast(TextIO, consoles.err().file))
         self.applies, self.subject, self.printed = Applies.to(condition), _label(condition), printed
 
     def _line(self, text: str) -> None:
@@ -165,8 +161,8 @@ def display_among(
 ) -> Live | Plain:
     """Return the display for one run of a command. is_alone: no other goes on beside it."""
     if not (is_alone or consoles.err().is_terminal):
-        return _Labelled(condition, consoles.err(), printed)
-    shown = display(condition, consoles.err())
+        return _Labelled(condition, printed)
+    shown = display(condition)
     shown.subject, shown.printed = _label(condition), printed
     number = 1 + [*map(id, planned)].index(id(condition))
     shown.title = shown.subject + (f" ({number} of {len(planned)})" if len(planned) > 1 else "")
@@ -182,7 +178,7 @@ def make_pairs(plan: RunPlan, flags: MakingFlags, out: Console) -> bool:
     pairs, are_many = list[BatchPair](), len(plan.conditions) > 1
     options = {"lenient": flags.lenient, "require": flags.require}
     for condition in plan.conditions:
-        runner = _ShownRunner(plan, consoles.err(), flags.printed)
+        runner = _ShownRunner(plan, flags.printed)
         pairs.append(pair := BatchPair(runner.ends))
         try:
             sim, real = run_both(condition, plan.sim, plan.real, runner)
@@ -211,9 +207,9 @@ class _Interrupted(Exception):
 class _ShownRunner(Runner):
     """Shows the progress of the runs of one condition, and keeps how they ended."""
 
-    def __init__(self, plan: RunPlan, err: Console, printed: Printed) -> None:
+    def __init__(self, plan: RunPlan, printed: Printed) -> None:
         super().__init__(plan.runs, plan.run_set)
-        self._err, self._plan, self._printed = err, plan, printed
+        self._plan, self._printed = plan, printed
         self.ends: list[BatchOutcome] = []
 
     @property
@@ -243,16 +239,16 @@ class _ShownRunner(Runner):
                 ended = start(ui=shown)
             end.take(ended, shown, may_be_kept=self._plan.resume)
         except Exception as error:
-            end.fail(f"{type(error).__name__}: {error}", self._err)
+            end.fail(f"{type(error).__name__}: {error}")
             raise
         return ended
 
 
-def compare_with_twin(real: Path, out: Console, err: Console, device: str | None) -> "Report":
+def compare_with_twin(real: Path, device: str | None) -> "Report":
     """Simulate the twin of a real run, and print their comparison. Raises ConfigError."""
-    with closing(progress(RunDir(real).condition, err)) as shown:
+    with closing(progress(RunDir(real).condition)) as shown:
         simulated = twin(real, ui=shown, device=device)
-    return _compare(real, simulated.path, out)
+    return _compare(real, simulated.path, consoles.out())
 
 
 def _compare(

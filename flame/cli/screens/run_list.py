@@ -7,12 +7,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from rich.console import Console
 from rich.text import Text
 
 from flame.analysis.run_metrics import may_have_personal_layers
 from flame.analysis.run_reader import open_run
 from flame.analysis.run_settings import describe, differing, settings_of
+from flame.cli import consoles
 from flame.cli.consoles import BAD, REFUSED, WELL, confirm, table, wrapped
 from flame.config.stop_rules import STOPPED_EARLY
 from flame.config.wording.terms import is_in_rounds
@@ -36,11 +36,11 @@ NO_REPEATS = "; a run with other code, values or data is no repeat"
 TIMES = ("wall time", "simulated time")
 
 
-def prune(runs: Path, what: PruneRules, out: Console, *, yes: bool, dry_run: bool) -> int:
+def prune(runs: Path, what: PruneRules, *, yes: bool, dry_run: bool) -> int:
     """Show the runs, ask for confirmation, and remove them. Without a terminal, `--yes` is
     required.
     """
-    paths = choose_runs(runs, what, datetime.now(UTC))
+    paths, out = choose_runs(runs, what, datetime.now(UTC)), consoles.out()
     if not paths:
         out.print(f"no runs to remove in {runs}" + (NO_REPEATS if what.keep else ""))
         return WELL
@@ -65,20 +65,14 @@ def prune(runs: Path, what: PruneRules, out: Console, *, yes: bool, dry_run: boo
     return BAD if left else WELL
 
 
-def show_runs(
-    runs: Path,
-    console: Console,
-    only: Sequence[str] = (),
-    verdicts: Sequence[str] = (),
-    *,
-    sizes: bool = False,
-) -> None:
+def show_runs(runs: Path, only: Sequence[str], verdicts: Sequence[str], *, sizes: bool) -> None:
     """List runs, oldest first.
 
     only: texts that their names must contain.
     verdicts: verdicts to include; all if empty.
     sizes: also show their size on disk.
     """
+    console = consoles.out()
     paths = [path for path in with_renamed(runs) if all(text in path.name for text in only)]
     paths = [path for path in paths if not verdicts or verdict_of(path) in verdicts]
     if not paths:
@@ -109,11 +103,12 @@ def show_runs(
         console.print(f"{len(paths)} runs, {format_bytes(sum(map(size_of, paths)))}")
 
 
-def show_status(runs: Path, console: Console) -> int:
+def show_status(runs: Path) -> int:
     """Show runs that are going on, crashed, can't be read, or left processes behind.
 
     The exit code is 1 if there are such processes.
     """
+    console = consoles.out()
     found = [(path, verdict_of(path), trace(path)) for path in run_paths(runs)]
     for path, verdict, alive in found:
         if verdict in ("GOING", "CRASH", "UNREADABLE") or alive.stray:

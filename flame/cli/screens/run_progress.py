@@ -216,9 +216,11 @@ class Live(Screen):
         return line.append(fit_parts([count, *others], width))
 
 
-def progress(condition: Condition, console: Any = None) -> Live | Plain:
-    """Return the display for a console; by default for stderr."""
+def progress(condition: Condition, console: Any = None, *, in_lines: bool = False) -> Live | Plain:
+    """Return the display for a console; by default for stderr. in_lines: also on a terminal."""
     console, rules = console or err(), condition.stop
-    shown = Live(rules, console) if console.is_terminal else Plain(rules, console.file)
+    shown = (
+        Live(rules, console) if console.is_terminal and not in_lines else Plain(rules, console.file)
+    )
     shown.applies = Applies.to(condition)
     return shown
