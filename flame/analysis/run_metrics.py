@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Literal, Protocol
+from typing import Any, Literal
 from zlib import crc32
 
 import orjson
@@ -114,12 +114,19 @@ def loss_drop_note(runs: Iterable["LearningRun"]) -> str | None:
     return f"without `eval.initial: true`, the loss drop starts from {starts}" if sources else None
 
 
-class RunWithCurve(Protocol):
-    @property
-    def curve(self) -> pl.DataFrame: ...
+class RunWithCurve:
+    """What a `LearningRun` and an `OpenedRun` have in common."""
 
-    @property
-    def is_personal(self) -> bool: ...
+    curve: pl.DataFrame
+    task_score: str
+    is_personal: bool
+    has_personal_layers: bool
+
+    def lacks_shared_model(self, name: str) -> bool:
+        """Whether a score is of a server's model whose personal layers were never trained."""
+        return self.has_personal_layers and (
+            name == self.task_score or bool(OF_THE_SHARED_MODEL.fullmatch(name))
+        )
 
 
 def main_metric(runs: Sequence[RunWithCurve]) -> str:
@@ -162,11 +169,6 @@ def may_have_personal_layers(run: RunDir) -> bool:
     return declares_personal_layers(run.inherited.method)
 
 
-def is_of_shared_model(name: str, task_score: str) -> bool:
-    """Whether a column or a measure says how good the server's model is."""
-    return name == task_score or bool(OF_THE_SHARED_MODEL.fullmatch(name))
-
-
 def blanked(curve: pl.DataFrame, names: Collection[str]) -> pl.DataFrame:
     """Return the curve with nulls in these columns."""
     return curve.with_columns(each.clear(len(each)) for each in curve if each.name in names)
@@ -180,7 +182,7 @@ def wrong_cost(run: str, column: str) -> ConfigError:
     )
 
 
-class LearningRun:
+class LearningRun(RunWithCurve):
     """A run with its learning curve and costs, as far as it has come."""
 
     window = 1
@@ -299,10 +301,6 @@ class LearningRun:
         if isinstance(self.run.inherited.method, FedBn):  # without norms it needs no such scores
             return "held_out" in self.curve
         return may_have_personal_layers(self.run)
-
-    def lacks_shared_model(self, name: str) -> bool:
-        """Whether a score is of a server's model whose personal layers were never trained."""
-        return self.has_personal_layers and is_of_shared_model(name, self.task_score)
 
     @cached_property
     def ignores_goal(self) -> bool:

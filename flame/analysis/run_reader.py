@@ -20,7 +20,7 @@ from flame.analysis.measures import (
     OF_THE_SCORE,
 )
 from flame.analysis.participation import Basis
-from flame.analysis.run_metrics import NORMS, LearningRun, apart_from_costs, is_of_shared_model
+from flame.analysis.run_metrics import NORMS, LearningRun, RunWithCurve, apart_from_costs
 from flame.analysis.run_settings import Settings, settings_of
 from flame.analysis.saved_curves import read_learning
 from flame.analysis.score_meaning import ScoreMeaning
@@ -62,7 +62,7 @@ OF_RECORDS = (
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)
-class OpenedRun(ListedRun):
+class OpenedRun(ListedRun, RunWithCurve):
     """What tables need of a run. It holds no telemetry, so that thousands fit into memory.
 
     curve: that of `LearningRun`; without columns if the run has recorded nothing.
@@ -127,10 +127,6 @@ class OpenedRun(ListedRun):
         column = name if cost == name else TARGET_COLUMNS.get(cost, cost)
         is_unreal = column in TRAFFIC and not self.is_federated
         return (is_unreal or column in self.meaning.wrong_costs) and self.has_cost(column)
-
-    def lacks_shared_model(self, name: str) -> bool:
-        """Whether a score is of a server's model whose personal layers were never trained."""
-        return self.has_personal_layers and is_of_shared_model(name, self.task_score)
 
     def is_blank(self, name: str) -> bool:
         """Whether a table leaves the cell of a column or a measure empty."""
