@@ -19,7 +19,7 @@ from flame.analysis.run_settings import as_text
 from flame.analysis.statistics import MedianCost, OverSeeds, medians
 from flame.analysis.tables.notes import Units, on_equal_terms
 from flame.analysis.tables.row_names import ABSENT
-from flame.analysis.tables.text_layout import fitted, wrap_words
+from flame.analysis.tables.text_layout import aligned, fitted, wrap_words
 from flame.analysis.targets_and_budgets import (
     GAPS,
     Span,
@@ -334,16 +334,8 @@ class Table(ListsMembers):
         titles = [*map(self._usual, self._names), *(head[-1] for head in heads)]
         yield " & ".join(map(_as_latex, titles)) + r" \\"
 
-    def _padded(self, rows: Sequence[Sequence[str]]) -> list[list[str]]:
-        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        labels = len(self._names)
-        return [
-            [
-                cell.ljust(width) if place < labels else cell.rjust(width)
-                for place, (cell, width) in enumerate(zip(row, widths, strict=True))
-            ]
-            for row in rows
-        ]
+    def _padded(self, rows: Sequence[Sequence[str]]) -> list[Sequence[str]]:
+        return [*zip(*aligned([*zip(*rows, strict=True)], len(self._names)), strict=True)]
 
 
 def as_shown(

@@ -25,11 +25,11 @@ def fitted(columns: Sequence[Column], labels: int, width: int) -> str:
     rows = len(columns[0]) - 1
     if _width(columns) > min(width, READABLE):
         columns = _with_folded_titles(columns)
-    padded = [_padded(column, "<" if at < labels else ">") for at, column in enumerate(columns)]
+    padded = aligned(columns, labels)
     names, others = padded[:labels], padded[labels:]
     if any(_width([*names, column]) > width for column in others):  # too long to be repeated
         numbers = [""] * (len(columns[0]) - rows) + [f"#{row + 1}" for row in range(rows)]
-        names, others = [_padded(numbers, "<")], padded
+        names, others = aligned([numbers], 1), padded
     blocks = [[*names, *others[:1]]]
     for column in others[1:]:
         if _width([*blocks[-1], column]) > width:
@@ -55,9 +55,13 @@ def _width(columns: Sequence[Column]) -> int:
     return len(GAP.join(max(column, key=len) for column in columns))
 
 
-def _padded(column: Column, side: str) -> Column:
-    width = _width([column])
-    return [f"{cell:{side}{width}}" for cell in column]
+def aligned(columns: Sequence[Column], labels: int) -> list[Column]:
+    """Pad the cells of each column to one width: so many first ones stand left, the rest right."""
+    padded = list[Column]()
+    for at, column in enumerate(columns):
+        side, width = "<" if at < labels else ">", _width([column])
+        padded.append([f"{cell:{side}{width}}" for cell in column])
+    return padded
 
 
 def _as_text(block: Sequence[Column]) -> str:
