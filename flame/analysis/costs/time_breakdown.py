@@ -11,9 +11,11 @@
 The four shares of a client add up to 1.
 """
 
+from bisect import bisect
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
+from operator import attrgetter
 
 import orjson
 import polars as pl
@@ -24,6 +26,7 @@ from flame.analysis.costs.measured_phases import phase
 from flame.analysis.statistics import Distribution
 from flame.config.condition import Condition
 from flame.config.policy_changes import stored_by_cycle
+from flame.core.progress import Progress
 from flame.core.time import SECOND, seconds
 from flame.store.rundir import RunDir
 
@@ -152,17 +155,21 @@ def engagements(condition: Condition, jobs: Iterable[TimedJob], end: int) -> pl.
     """Return a row per engagement: client, begin_ns, end_ns, and whether it was `unfinished` at
     the stamp `end`.
     """
-    continues = (pl.col("turn") == pl.col("turn").shift()) & (
-        pl.col("cycle") <= pl.col("last_cycle").shift() + 1
-    )
-    is_same_client = pl.col("trainer") == pl.col("trainer").shift()
-    is_new = ~(is_same_client & continues).fill_null(False)
-    assignments = _assignments(condition, jobs).sort("trainer", "id")
-    joined = assignments.group_by(engagement=is_new.cum_sum(), maintain_order=True).agg(
-        pl.col("trainer").first(),
-        begin_ns=pl.col("stamp_ns").first(),
-        end_ns=pl.col("end_ns").last(),
-    )
+    starts, phases = zip(*sorted(stored_by_cycle(condition).items()), strict=True)
+    kept_for = [then.select.every if then.select.type == "random" else None for then in phases]
+    rows = list[tuple[str, int, int | None]]()
+    latest = dict[str, tuple[int | None, int, int]]()  # each client's turn, last cycle and row
+    for job in sorted((job for job in jobs if job.ending != "asked"), key=attrgetter("id")):
+        turn = _turn(kept_for[bisect(starts, job.at.cycle) - 1], job.at)
+        last_turn, last_cycle, row = latest.get(job.client, (None, 0, 0))
+        if turn is not None and turn == last_turn and job.at.cycle <= last_cycle + 1:
+            rows[row] = job.client, rows[row][1], job.freed
+        else:
+            row = len(rows)
+            rows.append((job.client, job.sent, job.freed))  # no end if its client still waits
+        latest[job.client] = turn, job.last_cycle, row
+    schema = {"trainer": pl.String(), "begin_ns": pl.Int64(), "end_ns": pl.Int64()}
+    joined = pl.DataFrame(rows, schema, orient="row").sort("trainer", maintain_order=True)
     return joined.filter(pl.col("begin_ns") < end).select(
         "trainer",
         "begin_ns",
@@ -171,28 +178,9 @@ def engagements(condition: Condition, jobs: Iterable[TimedJob], end: int) -> pl.
     )
 
 
-def _assignments(condition: Condition, jobs: Iterable[TimedJob]) -> pl.DataFrame:
-    """Return each assignment with its `turn`. Its `end_ns` is null if its client still waits."""
-    rows = []
-    for job in jobs:
-        if job.ending != "asked":
-            place = job.at.round, job.at.model_version, job.at.cycle, job.last_cycle
-            rows.append((job.client, job.id, job.sent, job.freed, *place))
-    numbers = "id", "stamp_ns", "end_ns", "round", "model_version", "cycle", "last_cycle"
-    schema = [("trainer", pl.String()), *((name, pl.Int64()) for name in numbers)]
-    return pl.DataFrame(rows, schema, orient="row").with_columns(turn=_turn(condition))
-
-
-def _turn(condition: Condition) -> pl.Expr:
+def _turn(every: str | int | None, at: Progress) -> int | None:
     """Return what is equal for the assignments that follow from one choice of a cohort."""
-    phases = stored_by_cycle(condition)
-    turn = pl.lit(None, pl.Int64)
-    for first_cycle, then in sorted(phases.items()):
-        every = getattr(then.select, "every", None) if then.select.type == "random" else None
-        commits = 1 if every == "commit" else every
-        if isinstance(commits, int):
-            own = pl.col("model_version") // commits
-        else:
-            own = pl.col("round") if every == "round" else pl.lit(None, pl.Int64)
-        turn = pl.when(pl.col("cycle") >= first_cycle).then(own).otherwise(turn)
-    return turn
+    commits = 1 if every == "commit" else every
+    if isinstance(commits, int):
+        return at.model_version // commits
+    return at.round if every == "round" else None
