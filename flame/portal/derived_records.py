@@ -53,14 +53,6 @@ TRAFFIC_KEYS = [key for key, cost in COST_KEYS.items() if cost.column in TRAFFIC
 Record = dict[str, Any]
 
 
-class NodeState:
-    """What is known about a node now: the last values, and those of the whole run."""
-
-    def __init__(self) -> None:
-        self.last: Metrics = {}
-        self.total = Total()
-
-
 class Derivation:
     """Turns telemetry into records.
 
@@ -79,7 +71,9 @@ class Derivation:
         self.costs = CycleCosts(condition, MOST_BARS)
         self.alerts = Alerts()
         self.slots = Slots(MOST_BARS)
-        self.states: dict[str, NodeState] = {}
+        self.last: dict[str, Metrics] = defaultdict(dict)
+        self.totals: dict[str, Total] = defaultdict(Total)
+        """What is known about each node now: the last values, and those of the whole run."""
         self.lost: dict[str, str] = {}
         """Clients that aren't there, and why."""
         self.kept_out: set[str] = set()
@@ -341,9 +335,8 @@ class Derivation:
 
     def _remember(self, path: str, metrics: Metrics) -> None:
         self._laps[path].add(metrics)
-        state = self.states.setdefault(path, NodeState())
-        state.last |= metrics
-        state.total.add(metrics)
+        self.last[path] |= metrics
+        self.totals[path].add(metrics)
 
     # ---- events
 

@@ -256,8 +256,7 @@ class History:
         return {}
 
     def _total(self, path: str) -> dict[str, float]:
-        state = self.derivation.states.get(path)
-        total = _values(state.total.value() if state else {})
+        total = _values(self.derivation.totals[path].value())
         if computed := self.derivation.costs.under_way[path.rpartition("/")[2]]:
             total["work_s"] = total.get("work_s", 0.0) + computed / 1e9
         return total

@@ -19,9 +19,8 @@ def exposition(histories: Iterable[History]) -> str:
         name = history.run.label
         places = [ROOT, *history.children(ROOT)]
         for path in places:
-            state = history.derivation.states.get(path)
             labels = f'{{run="{_escape(name)}",node="{_escape(path)}"}}'
-            for key, (value, _) in (state.last if state else {}).items():
+            for key, (value, _) in history.derivation.last[path].items():
                 if not key.startswith(PER_CLASS):
                     found[f"flame_{key}"].append(f"{labels} {value}")
         found["flame_virtual_seconds"].append(f'{{run="{_escape(name)}"}} {history.derivation.now}')
