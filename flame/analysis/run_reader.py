@@ -104,11 +104,6 @@ class OpenedRun(ListedRun, RunWithCurve):
             self.curve, self.verdict, self.commits, limits, bool(self.final_row), self.is_in_rounds
         )
 
-    @property
-    def unscored_rounds(self) -> int:
-        """How many rounds its saved model is later than its last score."""
-        return self.observed.unscored_rounds
-
     def final(self, metric: str) -> float | None:
         """Return a column of the last evaluation after a round, or one of `MEASURES`."""
         if self.withholds(metric):

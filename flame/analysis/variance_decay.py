@@ -147,13 +147,11 @@ def stops(table: pl.DataFrame, rules: Sequence[Commit]) -> pl.DataFrame:
 
 def _stop(closes: pl.DataFrame, rules: Sequence[Commit]) -> tuple[int, int, float, str]:
     states: list[Any] = [None] * len(rules)
-    last: tuple[int, int, float] = (0, 0, 0.0)
     for iteration, n, variance in closes.select("iteration", "n", "variance").iter_rows():
         reason, states = first_match(rules, BinView(iteration, n, variance), states)
-        last = iteration, n, variance
         if reason != KEEP:
-            return *last, reason
-    return *last, OPEN
+            return iteration, n, variance, reason
+    return iteration, n, variance, OPEN
 
 
 def compare_rules(table: pl.DataFrame, named: dict[str, Sequence[Commit]]) -> pl.DataFrame:

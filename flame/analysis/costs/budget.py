@@ -1,6 +1,7 @@
 """A budget of time, traffic, energy, rounds or privacy, in which a table takes the last score."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from math import inf
 from numbers import Real
 
@@ -72,15 +73,13 @@ class Budget:
             for run in arm
             if run.curve.height
         ]
-        if early := [spent for spent in ends if self._share(spent) < 1 - ROUNDING]:
+        share = partial(used_share, limits=self.limits)
+        if early := [spent for spent in ends if share(spent) < 1 - ROUNDING]:
             yield (
                 f"{name}: the evaluations of {len(early)} of {len(arm)} runs ended sooner than the"
-                f" budget of {self}, the first after {_in_words(min(early, key=self._share))};"
+                f" budget of {self}, the first after {_in_words(min(early, key=share))};"
                 " their last one counts"
             )
-
-    def _share(self, spent: Mapping[str, float]) -> float:
-        return used_share(spent, self.limits)
 
 
 def _in_words(costs: Mapping[str, float]) -> str:

@@ -32,9 +32,9 @@ def productivity(learned: LearningRun, wide: int = 1) -> Productivity:
     drop, spent = learned.loss_drop(wide), learned.last_cost
     return Productivity(
         drop,
-        ratio(drop, _over(spent.passes, 1e6)),
-        ratio(drop, _over(spent.both, 1e9)),
-        ratio(drop, _over(spent.compute_s, HOUR)),
+        ratio(drop, ratio(spent.passes, 1e6)),
+        ratio(drop, ratio(spent.both, 1e9)),
+        ratio(drop, ratio(spent.compute_s, HOUR)),
         learned.device,
     )
 
@@ -42,10 +42,6 @@ def productivity(learned: LearningRun, wide: int = 1) -> Productivity:
 def ratio(one: float | None, other: float | None) -> float | None:
     """Return one / other; None if one is missing or the divisor is 0."""
     return one / other if one is not None and other else None
-
-
-def _over(value: float | None, unit: float) -> float | None:
-    return None if value is None else value / unit
 
 
 def costs_to(learned: LearningRun, target: float, metric: str) -> dict[str, float | None]:
@@ -56,5 +52,5 @@ def costs_to(learned: LearningRun, target: float, metric: str) -> dict[str, floa
         "time_s": cost("time"),
         "passes": cost("passes"),
         "bytes": cost("bytes"),
-        "compute_h": _over(cost("compute"), HOUR),
+        "compute_h": ratio(cost("compute"), HOUR),
     }

@@ -88,9 +88,6 @@ def _counts(data: Encoded) -> pl.DataFrame:
 # ---- `flame data show` for a text classifier: some rows as its model reads them.
 
 
-SHOWN = 3
-
-
 def show_inputs(task: Text) -> None:
     """Print the first training rows with their classes, and what is cut. Raises ConfigError."""
     data, pretrained = read_prepared(find(task.data, data_folder())), locate(task.model)
@@ -100,7 +97,7 @@ def show_inputs(task: Text) -> None:
     if words := inputs.label_words(task.label_words):
         for number, token in enumerate(words.ids):
             targets[number] += f" ⟦{tokenizer.decode([token])}⟧"
-    for row in data.train[:SHOWN]:
+    for row in data.train[:SAMPLES]:
         ids, mask = (each[row] for each in inputs.arrays[:2])
         text = tokenizer.decode(ids[mask > 0], clean_up_tokenization_spaces=False)
         typer.echo(f"\n{text}\n→ {targets[data.labels[row]]}", err=True)

@@ -96,8 +96,8 @@ class BatchOutcome:
             with suppress(TelemetryError):  # a crash may have cut its records
                 opened = open_run(RunDir(run.path), wants_costs=False)
                 self.score, self.held_out = opened.cell("score"), opened.cell("held_out")
-                self.score_name = opened.score_name
-                self.scored_round = opened.unscored_rounds and run.commits - opened.unscored_rounds
+                self.score_name, unscored = opened.score_name, opened.observed.unscored_rounds
+                self.scored_round = unscored and run.commits - unscored
 
     def fail(self, error: str) -> None:
         self.broke = error

@@ -118,10 +118,7 @@ class Bytes(Family):
     family: Literal["bytes"] = "bytes"
     needs_full: ClassVar[bool] = True
     _shows_evaluations: ClassVar[bool] = True
-
-    @property
-    def columns(self) -> tuple[str | None, ...]:
-        return ("bytes",)
+    columns: ClassVar[tuple[str | None, ...]] = ("bytes",)
 
     def sketch(self, scene: Scene) -> Picture:
         rows = [(scene.label(arm), _means([run.traffic for run in arm.runs])) for arm in scene.arms]
