@@ -40,14 +40,10 @@ class Deal:
     size: int
     bins: int
 
-    @property
-    def classes(self) -> int:
-        """Number of classes."""
-        return int(self.labels.max()) + 1
-
     def mix(self, positions: Positions) -> Mix:
         """Return the share of each class, (classes,)."""
-        return np.bincount(self.labels[positions], minlength=self.classes) / len(positions)
+        classes = int(self.labels.max()) + 1
+        return np.bincount(self.labels[positions], minlength=classes) / len(positions)
 
     @property
     def prior(self) -> Mix:

@@ -50,13 +50,10 @@ class Event(NamedTuple):
     path: str
     detail: str
 
-    @property
-    def severity(self) -> str:
-        return SEVERITY.get(self.name, "info")
-
     def described(self) -> dict[str, str]:
         """Return the fields of its record."""
-        return {"severity": self.severity, "class": self.name, "detail": self.detail}
+        severity = SEVERITY.get(self.name, "info")
+        return {"severity": severity, "class": self.name, "detail": self.detail}
 
 
 class Counted(NamedTuple):

@@ -7,7 +7,7 @@ from numbers import Real
 
 from flame.analysis.run_metrics import wrong_cost
 from flame.analysis.run_reader import OpenedRun
-from flame.analysis.targets_and_budgets import ROUNDING, ObservedBudget, Row, used_share
+from flame.analysis.targets_and_budgets import ROUNDING, Row, used_share
 from flame.cumulative_costs import BYTES, FLOPS, JOULES, OPTIONAL, PLAIN_NAMES, Scale
 from flame.errors import ConfigError, unknown
 
@@ -53,13 +53,9 @@ class Budget:
     def __str__(self) -> str:
         return _in_words(self.limits)
 
-    def observed(self, run: OpenedRun) -> ObservedBudget:
-        """Return how far a run got within the budget."""
-        return run.observed.of_budget(self.limits)
-
     def last_row(self, run: OpenedRun) -> Row:
         """Return the last evaluation within the budget; empty if there is none."""
-        return self.observed(run).row
+        return run.observed.of_budget(self.limits).row
 
     def notes(self, name: str, arm: Sequence[OpenedRun]) -> Iterator[str]:
         """Say if runs of a row haven't used up the budget, or have no evaluation within it."""

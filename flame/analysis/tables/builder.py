@@ -140,7 +140,7 @@ class ColumnMaker:
         )
 
     def _within(self, key: str, column: str, budget: Budget) -> NumberColumn:
-        seen = {run: budget.observed(run) for run in self._runs}
+        seen = {run: run.observed.of_budget(budget.limits) for run in self._runs}
         spans = {run: each.span(column) for run, each in seen.items()}
         found = self._measure(key, column, lambda run: seen[run].row.get(column), spans.get)
         title, gaps = f"{found.title} within {budget}", [*gaps_in_budget([*seen.values()])]
