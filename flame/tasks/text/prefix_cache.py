@@ -28,8 +28,8 @@ from numpy.typing import NDArray
 
 from flame.data.corpora.corpus import save
 from flame.system.flame_source import cache_mark
+from flame.tasks.task import Rows, cut_rows
 
-Rows = NDArray[np.int64]
 Compute = Callable[[Rows], NDArray[Any]]
 BLOCK = 32
 """Rows that are computed together where batches are shuffled."""
@@ -64,11 +64,7 @@ class PrefixCache:
         self._compute, self._text = compute, text
         self._held: dict[bytes, NDArray[Any]] = {}
         self._held_bytes = 0
-        blocks = [
-            rows[start : start + BLOCK]
-            for rows in clients or ()
-            for start in range(0, len(rows), BLOCK)
-        ]
+        blocks = [block for rows in clients or () for block in cut_rows(rows, BLOCK)]
         self._blocks = {
             int(row): (block, place) for block in blocks for place, row in enumerate(block)
         }

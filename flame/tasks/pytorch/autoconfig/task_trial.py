@@ -53,7 +53,7 @@ from flame.tasks.pytorch.model import Model, are_bytes
 from flame.tasks.pytorch.nested_tensors import digest, inner_tensors, tensors
 from flame.tasks.pytorch.task import SPAN
 from flame.tasks.pytorch.user_calls import UserTask
-from flame.tasks.task import TRIED, Rows, Setting
+from flame.tasks.task import TRIED, Rows, Setting, cut_rows
 
 HALVES = {"bfloat16": torch.bfloat16, "float16": torch.float16}
 
@@ -291,8 +291,8 @@ class Trial:
         yield self._tried[name]
         source = self.data.source(number := int(self._rows[name][0]) // SPAN)
         rows, size = number * SPAN + source.distinct(SURVEYED), 1 if source.is_ragged else self.size
-        for start in range(0, len(rows), size):
-            yield self._read(name, np.resize(rows[start : start + size], size))
+        for batch in cut_rows(rows, size):
+            yield self._read(name, np.resize(batch, size))
 
     def _read(self, name: str, rows: Rows) -> Samples:
         with self._task.blame(f"`{name}`"):
@@ -323,8 +323,7 @@ class Trial:
                 return "score"
             size = self._setting.eval_batch or (32 if self.size == TRIED else samples.size)
             size = 1 if self.data.source(number).is_read_singly else size
-            parts = self.data.test()
-            batches = [rows[at : at + size] for rows in parts for at in range(0, len(rows), size)]
+            batches = [batch for rows in self.data.test() for batch in cut_rows(rows, size)]
             return evaluate(self.model, lambda: map(self.data.read, batches))[0]
 
     def _find_mistakes_of_loss(self) -> None:

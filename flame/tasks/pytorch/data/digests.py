@@ -1,6 +1,6 @@
 """Hashes every row of datasets that are read a batch at a time, once for a command."""
 
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from contextlib import suppress
 from hashlib import blake2b
 from typing import NamedTuple
@@ -15,7 +15,7 @@ from flame.tasks.generators import seeded
 from flame.tasks.pytorch.data.samples import Source
 from flame.tasks.pytorch.nested_tensors import block_head, bytes_of, digest, tensors
 from flame.tasks.pytorch.user_calls import UserTask
-from flame.tasks.task import Rows, Setting
+from flame.tasks.task import Rows, Setting, cut_rows
 from flame.tensors.result_digests import RESULT_MARK
 from flame.user_code.module_search import short_digest
 
@@ -65,13 +65,9 @@ class WholeDigests:
         return "unreadable"  # a run that needs it says why
 
     def _of_rows(self, source: Source, rows: Rows) -> str:
+        batches = (source[batch][:2] for batch in cut_rows(rows, source.scanned))
         with seeded(self._task.seed):
-            return digest(_blocks(source, rows))
-
-
-def _blocks(source: Source, rows: Rows) -> Iterator[Tensor]:
-    for start in range(0, len(rows), source.scanned):
-        yield from tensors(source[rows[start : start + source.scanned]][:2])
+            return digest(block for batch in batches for block in tensors(batch))
 
 
 # ---- Digests of data. BLAKE2b would take seconds for a large dataset, and XXH3 reads it at the

@@ -26,7 +26,7 @@ from flame.tasks.pytorch.data.data_frames import (
 )
 from flame.tasks.pytorch.model import Arguments
 from flame.tasks.pytorch.nested_tensors import map_tensors, size_of, tensors, tensors_by_path
-from flame.tasks.task import Rows
+from flame.tasks.task import Rows, cut_rows
 from flame.user_code.code_copy import behind_its_code
 
 LABELS = ("label", "labels", "y", "target")
@@ -178,10 +178,9 @@ class Source:
         many = getattr(self.dataset, "__getitems__", None)
         return many(rows.tolist()) if many else [self.dataset[row] for row in rows.tolist()]
 
-    def scan(self) -> Iterator[Rows]:
-        """Yield all rows, in batches."""
-        step = self.scanned
-        return (np.arange(at, min(at + step, self.size)) for at in range(0, self.size, step))
+    def scan(self) -> list[Rows]:
+        """Return all rows, in batches."""
+        return cut_rows(np.arange(self.size), self.scanned)
 
     @property
     def scanned(self) -> int:
