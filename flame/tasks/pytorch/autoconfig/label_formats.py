@@ -79,22 +79,22 @@ class LabelSummary:
 
 
 def readings_of(
-    output: Tensor, y: Tensor, labels: LabelSummary, declared: Declared, *, has_loss: bool
+    output: Tensor, y: Tensor, labels: LabelSummary, kind: str | None, *, has_loss: bool
 ) -> list[Criterion]:
     """Return the criteria that fit an output, the likeliest first.
 
+    kind: of the labels, if it is declared.
     has_loss: a loss of the task will decide, so unusual readings are offered too.
     """
-    kind, is_float = declared.label_kind, y.is_floating_point()
-    found: list[Criterion] = []
     if is_paired(output, y):
-        found += _paired(output, y, labels, kind, has_loss)
-    elif not is_float or kind in ("classes", "next_token"):
+        return [*_paired(output, y, labels, kind, has_loss)]
+    found: list[Criterion] = []
+    if not y.is_floating_point() or kind in ("classes", "next_token"):
         for axis in class_axes(output, y):
             found.append(Classes(axis, dense=output.dim() > 2))
             if output.dim() == 3 and y.dim() == 2 and (has_loss or kind == "next_token"):
                 found.append(Classes(axis, shifted=True, dense=True))
-    return [criterion for criterion in found if is_declared(criterion, declared, output.dim())]
+    return found
 
 
 def converted_readings(output: Tensor, y: Tensor) -> list[Criterion]:

@@ -9,8 +9,9 @@ Of several outputs it takes `logits`, `out`, `output`, `prediction` or `pred`, e
 with an entry for each class. Shapes that fit only by broadcasting are refused.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from torch import Tensor
 
@@ -65,13 +66,14 @@ class Scorer:
         """Raises ValueError if the declared output doesn't exist."""
         self._probe, self._labels, self._declared = probe, labels, declared
         self._found = Scoring()
+        self._fitting = partial(readings_of, labels=labels, kind=declared.label_kind)
         self._paths = sorted(probe.tensors, key=_rank)
         if declared.prediction_output is not None:
             self._paths = [_declared_path(probe, declared.prediction_output)]
 
     def without_loss(self) -> Scoring:
         """Choose the default loss too. Raises ValueError if none fits."""
-        readings = self._readings(has_loss=False)
+        readings = self._readings(partial(self._fitting, has_loss=False))
         if not readings:
             raise self._mismatch()
         path = self._choose_output(readings)
@@ -84,8 +86,10 @@ class Scorer:
 
     def by_loss(self) -> Scoring:
         """Follow the task's own loss. Raises ValueError if the declared labels don't fit."""
-        readings, found = self._readings(has_loss=True), self._found
-        verified = self._choose_verified(readings) or self._choose_verified(self._converted())
+        readings, found = self._readings(partial(self._fitting, has_loss=True)), self._found
+        verified = self._choose_verified(readings)
+        if verified is None and not self._probe.model.meters:  # they convert as the loss does
+            verified = self._choose_verified(self._readings(converted_readings))
         if verified is None and not readings:
             if self._declared.label_kind:
                 raise self._mismatch()
@@ -104,26 +108,15 @@ class Scorer:
         found.reading = Reading(reading.path, self._with_output_kind(reading.path, criterion))
         return found
 
-    def _readings(self, *, has_loss: bool) -> list[Reading]:
+    def _readings(self, fitting: Callable[[Tensor, Tensor], list[Criterion]]) -> list[Reading]:
+        """Return those that the declarations allow. fitting: the criteria for output and labels."""
         probe = self._probe
         if not isinstance(probe.y, Tensor):
             return []
         return [
             Reading(path, criterion)
             for path in self._paths
-            for criterion in readings_of(
-                probe.tensors[path], probe.y, self._labels, self._declared, has_loss=has_loss
-            )
-        ]
-
-    def _converted(self) -> list[Reading]:
-        probe = self._probe
-        if not isinstance(probe.y, Tensor) or probe.model.meters:  # they convert as the loss does
-            return []
-        return [
-            Reading(path, criterion)
-            for path in self._paths
-            for criterion in converted_readings(probe.tensors[path], probe.y)
+            for criterion in fitting(probe.tensors[path], probe.y)
             if is_declared(criterion, self._declared, probe.tensors[path].dim())
         ]
 
