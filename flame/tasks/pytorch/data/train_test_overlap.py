@@ -28,14 +28,14 @@ def shared_rows(train: Source, test: Source) -> tuple[int, int]:
     """Return how many rows of `test` have inputs of `train`, and how many were compared."""
     seen, tested = _columns(train), _columns(test)
     if seen is None or tested is None or _widths(seen) != _widths(tested):
-        known, asked = {*_hashes_of(train)}, [*_hashes_of(test)]
+        known, asked = {*map(hash, _bytes_of_rows(train))}, [*map(hash, _bytes_of_rows(test))]
         return sum(each in known for each in asked), len(asked)
     # Checksums are far cheaper than hashes, and leave only the rows that may be equal.
     of_seen, of_tested = _checksums(seen), _checksums(tested)
     suspects = np.flatnonzero(_is_among(of_seen, of_tested))
-    known = {*_hashes(seen, suspects)}
-    asked = [*_hashes(tested, np.flatnonzero(_is_among(of_tested, of_seen[suspects])))]
-    return sum(each in known for each in asked), test.size
+    known = {*map(hash, _joined(seen, suspects))}
+    alike = _joined(tested, np.flatnonzero(_is_among(of_tested, of_seen[suspects])))
+    return sum(hash(row) in known for row in alike), test.size
 
 
 def is_by_chance(train: Source, both: int, tested: int) -> bool:
@@ -44,7 +44,7 @@ def is_by_chance(train: Source, both: int, tested: int) -> bool:
     The rows of `train` must then meet each other as often. Copies of rows do that too, as after
     oversampling. But where rows meet by chance, the halves of different rows also do.
     """
-    counts = Counter(_hashes_of(train))
+    counts = Counter(map(hash, _bytes_of_rows(train)))
     rate = sum(count for count in counts.values() if count > 1) / counts.total()
     spread = sqrt(rate * (1 - rate) * (1 / tested + 2 / counts.total()))
     if both / tested > rate + 4 * spread:
@@ -64,7 +64,7 @@ def labelled_rows(source: Source) -> Iterator[int]:
         rows = track(range(source.size), f"comparing the rows of `{source.name}`", source.size)
         return (hash(_bytes_of_row(source, row, with_labels=True)) for row in rows)
     columns = _columns(source, with_labels=True)
-    return _hashes(columns, np.arange(source.size)) if columns else iter(())
+    return map(hash, _joined(columns, np.arange(source.size))) if columns else iter(())
 
 
 def _columns(source: Source, *, with_labels: bool = False) -> Columns | None:
@@ -96,17 +96,9 @@ def _is_among(values: NDArray[np.uint64], others: NDArray[np.uint64]) -> NDArray
     return np.asarray(ordered[np.searchsorted(ordered, values)] == values)
 
 
-def _hashes(columns: Columns, rows: NDArray[np.intp]) -> Iterator[int]:
-    return map(hash, _joined(columns, rows))
-
-
 def _joined(columns: Columns, rows: NDArray[np.intp]) -> Iterator[bytes]:
     for row in rows.tolist():
         yield b"".join([column[row].data for column in columns])
-
-
-def _hashes_of(source: Source) -> Iterator[int]:
-    return map(hash, _bytes_of_rows(source))
 
 
 def _bytes_of_rows(source: Source) -> Iterator[bytes]:
