@@ -93,12 +93,14 @@ class TextInputs:
 
     def _tokenize(self) -> TokenizedTexts:
         if self._template:
-            tokenized = self._prompts.tokenize(self._rows())
-            ids, mask, *_ = tokenized.arrays
-            self.pretrained.check_known(ids[mask > 0], self.pretrained.tokenizer())
-            return tokenized
-        first, second = self._segments()
-        return self.pretrained.tokenize(first, self.tokens, second)
+            numbers = range(len(self._data.texts))
+            rows = [{name: self._columns[name][row] for name in self._named} for row in numbers]
+            return PromptTokenizer(self._template, self.pretrained, self.tokens).tokenize(rows)
+        if not self._data.has_several:
+            return self.pretrained.tokenize(self._data.texts, self.tokens)
+        first, *others = self._columns.values()
+        partners = [" ".join(filter(None, texts)) for texts in zip(*others, strict=True)]
+        return self.pretrained.tokenize(first, self.tokens, partners)
 
     def _cut_rows(self, tokenize: Callable[[], TokenizedTexts]) -> NDArray[np.int32]:
         """Return the numbers of the texts that are cut, from the cache if it has them."""
@@ -107,22 +109,6 @@ class TextInputs:
             return np.flatnonzero(tokenize().is_cut).astype(np.int32)
 
         return self._data.token_ids(f"{self._key}-cut", self.tokens, find)
-
-    def _segments(self) -> tuple[list[str], list[str] | None]:
-        """Return the uncut texts, and their partners: all columns after the first, joined."""
-        if not self._data.has_several:
-            return self._data.texts, None
-        first, *others = self._columns.values()
-        return first, [" ".join(filter(None, texts)) for texts in zip(*others, strict=True)]
-
-    def _rows(self) -> list[RowTexts]:
-        rows = range(len(self._data.texts))
-        return [{name: self._columns[name][row] for name in self._named} for row in rows]
-
-    @cached_property
-    def _prompts(self) -> PromptTokenizer:
-        assert self._template is not None
-        return PromptTokenizer(self._template, self.pretrained, self.tokens)
 
 
 # ---- Rows of texts in a template, as tokens.
@@ -141,7 +127,7 @@ class PromptTokenizer:
     def __init__(self, template: PromptTemplate, pretrained: Pretrained, tokens: int) -> None:
         """Raises ConfigError if the model can't read the template."""
         self._template, self._tokens, self._tokenizer = template, tokens, pretrained.tokenizer()
-        self._has_label = LABEL in template.fields
+        self._pretrained, self._has_label = pretrained, LABEL in template.fields
         self._is_masked = self._has_label and pretrained.word_head == "MaskedLM"
         if not self._tokenizer.is_fast or (self._is_masked and not self._tokenizer.mask_token):
             lacking = "mask token" if self._tokenizer.is_fast else "offsets of its tokens"
@@ -156,11 +142,6 @@ class PromptTokenizer:
                 "put `{label}` last, or use a masked model such as a RoBERTa",
             )
 
-    def fill(self, row: RowTexts) -> tuple[str, list[FilledField]]:
-        """Return the uncut text of a row, and the places of its fields."""
-        label = {LABEL: self._tokenizer.mask_token} if self._is_masked else {}
-        return self._template.fill({**row, **label})
-
     def tokenize(self, rows: Sequence[RowTexts]) -> TokenizedTexts:
         """Return ids and attention mask (2, n, tokens), and thirdly the marks of a label."""
         found = np.zeros((3 if self._has_label else 2, len(rows), self._tokens), np.int32)
@@ -172,13 +153,15 @@ class PromptTokenizer:
             found[1, number, : max(1, len(encoding))] = 1
             if self._has_label:
                 found[2, number, self._label_place(encoding, fields)] = 1
+        self._pretrained.check_known(found[0][found[1] > 0], self._tokenizer)
         return TokenizedTexts(found, is_cut)
 
     def _fit(self, whole: RowTexts) -> tuple[Any, list[FilledField], bool]:
         """Return the tokens of a row, its fields, and whether it had to be shortened."""
         row = whole
+        label = {LABEL: self._tokenizer.mask_token} if self._is_masked else {}
         while True:  # each pass shortens a text, or raises
-            text, fields = self.fill(row)
+            text, fields = self._template.fill({**row, **label})
             (encoding,) = self._tokenizer(text, verbose=False).encodings
             if len(encoding) <= self._tokens:
                 return encoding, fields, row is not whole

@@ -274,8 +274,7 @@ def test_cut_texts_are_counted(inputs_of, language_model, tokens):
 @pytest.mark.parametrize("template", [MIDDLE, None])
 def test_counting_them_takes_no_second_pass(inputs_of, template, monkeypatch):
     assert len(inputs_of(template, 9).arrays[0]) == 6
-    monkeypatch.delattr(TextInputs, "_segments")
-    monkeypatch.delattr(TextInputs, "_rows")
+    monkeypatch.setattr(TextInputs, "_tokenize", lambda _: pytest.fail("a second pass"))
     assert "texts are cut" in next(inputs_of(template, 9).notes())
 
 
