@@ -9,7 +9,8 @@ from typing import Any
 
 from flame.data.corpora.fednlp import read_corpus
 from flame.data.corpora.sources import KNOWN, Source
-from flame.data.corpora.text_tables import corpus, from_files, from_hub
+from flame.data.corpora.text_tables import corpus, from_files, from_splits
+from flame.data.hub_tables import load_splits
 from flame.errors import ConfigError
 from flame.tasks.text.data.token_shards import read_shards
 
@@ -83,7 +84,7 @@ def _source(origin: str, options: Mapping[str, Any]) -> Source:
         test, encoding = options.get("test_file"), options.get("encoding")
         return lambda say: from_files(given, *columns, test, say, client, encoding)
     if origin == "from_hub":
-        return lambda say: from_hub(given, *columns, say, client)
+        return lambda say: from_splits(given, load_splits(given, say), *columns, say, client)
     if origin == "shards":
         return lambda say: corpus(*read_shards(given))
     return lambda say: read_corpus(given)

@@ -18,7 +18,7 @@ import numpy as np
 import polars as pl
 
 from flame.data.corpora.corpus import Corpus, nine_to_one
-from flame.data.hub_tables import as_tables, load_splits
+from flame.data.hub_tables import as_tables
 from flame.data.name_order import MISSING
 from flame.data.table_arrays import owners_of
 from flame.data.tables import (
@@ -116,17 +116,6 @@ def from_files(
     if test_files:
         tables.append(read_files(test_files, test or path, _wanted(text, label), say, encoding))
     return replace(from_tables(tables, text, label, client, say), caveats=caveats)
-
-
-def from_hub(
-    name: str,
-    text: TextColumns = "text",
-    label: str = "label",
-    say: Say = silent,
-    client: str | None = None,
-) -> Corpus:
-    """A corpus of a data set of the Hugging Face hub. Raises ConfigError."""
-    return from_splits(name, load_splits(name, say), text, label, say, client)
 
 
 def from_splits(

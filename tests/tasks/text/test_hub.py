@@ -6,7 +6,8 @@ import pytest
 from datasets import ClassLabel, Dataset
 
 from flame.config import ConfigError
-from flame.data.corpora.text_tables import from_hub, from_splits
+from flame.data.corpora.text_tables import from_splits
+from flame.data.hub_tables import load_splits
 
 
 def split(names=None, **columns):
@@ -107,12 +108,12 @@ def test_without_the_library_the_extra_to_install_is_named(monkeypatch):
         ConfigError,
         match=r"`datasets` library isn't installed\nhint: run `pip install datasets`",
     ):
-        from_hub("x")
+        load_splits("x")
 
 
 def test_errors_of_the_library_are_shown(tmp_path):
     with pytest.raises(ConfigError, match=r"can't be loaded: .*data files.*\nhint: check the name"):
-        from_hub(str(tmp_path))
+        load_splits(str(tmp_path))
 
 
 @pytest.mark.slow
@@ -122,5 +123,5 @@ def test_the_library_reads_a_local_file(tmp_path, monkeypatch):
     (tmp_path / "set").mkdir()
     (tmp_path / "set" / "train.csv").write_text("text,label\none,a\ntwo,b\n")
     (tmp_path / "set" / "test.csv").write_text("text,label\nthree,b\n")
-    got = from_hub(str(tmp_path / "set"))
+    got = from_splits("set", load_splits(str(tmp_path / "set")), "text", "label")
     assert (got.texts, got.vocab, got.test.tolist()) == (["one", "two", "three"], ("a", "b"), [2])
