@@ -13,7 +13,7 @@ from flame.data.json_records import column_of
 from flame.data.leaf import Unusual, read_samples
 from flame.data.owners import owner_name
 from flame.data.pictures import Size, decode
-from flame.data.tables import Table, files_of_split, read_as_written, read_files
+from flame.data.tables import Table, files_of_split, read_as_written, read_files, single_values
 from flame.data.text_files import as_warning, silent
 from flame.data.train_test_files import copies_among
 from flame.errors import ConfigError
@@ -124,10 +124,7 @@ def read_fedscale(
 
 def owners_of(table: Table, column: str) -> pl.Series:
     """Return the name of each row's owner (`flame.data.owners`); as integers if all are."""
-    written = table.require(column)
-    if written.dtype.is_nested():
-        what = f"the column `{column}` of {table.where} has several values in a row"
-        raise ConfigError(what, "give a column with one client for each row")
+    written = single_values(table, column, "give a column with one client for each row")
     written = written.cast(pl.String)
     names = written.replace({text: owner_name(text) for text in written.unique()})
     return names.cast(pl.Int64) if names.str.contains(r"^(0|[1-9][0-9]{0,17})$").all() else names
@@ -142,10 +139,7 @@ def _labels(
     table_of: Callable[[Path, str | None], Table],
 ) -> NDArray[np.int64]:
     """path, split: from where the table is. table_of: reads that of another split."""
-    labels = table.require(column)
-    if labels.dtype.is_nested():
-        what = f"the column `{column}` of {table.where} has several values in a row"
-        raise ConfigError(what, "read it with `flame.data.read_columns`")
+    labels = single_values(table, column, "read it with `flame.data.read_columns`")
     if labels.dtype.is_numeric():
         return _class_numbers(table, column)
 
