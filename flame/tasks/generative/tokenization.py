@@ -75,9 +75,7 @@ class Encoder:
                 continue
             if weight != 1:
                 faults.add(RowFault.WEIGHT)
-            is_said = message["content"].strip() or message.get("tool_calls")
-            is_said = is_said or calls_of(message) or any(map(message.get, REASONING))
-            if is_said:
+            if message["content"].strip() or calls_of(message) or any(map(message.get, REASONING)):
                 turns.append(turn)
             else:
                 faults.add(RowFault.EMPTY_ANSWER)

@@ -89,10 +89,6 @@ class Checker:
         """Return a text without white space and special tokens."""
         return "".join(normalize("NFKC", self._marks.sub("", text)).split())
 
-    def decoded(self, ids: Sequence[int]) -> str:
-        """Return the text of tokens."""
-        return str(self._tokenizer.decode(ids, clean_up_tokenization_spaces=False))
-
     def added(self, asked: str, answered: str) -> str:
         """Return what follows the common start of two texts, which ends within no special token."""
         start = common_length(asked, answered)
@@ -142,7 +138,7 @@ class Checker:
 
     def of_tokens(self, text: str, ids: Sequence[int]) -> Iterator[RowFault]:
         """Yield what the tokenizer has lost of a text that is trained on."""
-        decoded = self.decoded(ids)
+        decoded = self._tokenizer.decode(ids, clean_up_tokenization_spaces=False)
         if self.has_unknown(text, ids):
             yield RowFault.UNKNOWN
         elif self.bare(text) not in self.bare(decoded) or (
