@@ -11,8 +11,8 @@ from torch import Tensor
 
 from flame.tasks.pytorch.evaluation.criteria import IGNORED, Classes, Metrics, Sums
 
-Accepted = str | Sequence[str]
-"""The right answer of a row, or all its right answers."""
+Accepted = tuple[str, ...] | list[str]
+"""All right answers of a row."""
 UNSPACED = re.compile(
     "[\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff"  # Thai and Lao, Burmese, Khmer
     "\u3005-\u3007\u3040-\u312f\u3400-\u9fff\uf900-\ufaff\uff66-\uff9f\U00020000-\U0003ffff]"
@@ -54,7 +54,7 @@ def score_written(written: Sequence[str], references: Sequence[Accepted]) -> dic
     from torchmetrics.functional.text import rouge_score
 
     texts = [normalize("NFC", text.strip()) for text in written]
-    accepted = [[normalize("NFC", text.strip()) for text in row] for row in _as_rows(references)]
+    accepted = [[normalize("NFC", text.strip()) for text in row] for row in references]
     spaced = [*map(_spaced, texts)], [[*map(_spaced, row)] for row in accepted]
     rouge = rouge_score(*spaced, normalizer=_only_words, rouge_keys="rougeL")
     return {
@@ -63,10 +63,6 @@ def score_written(written: Sequence[str], references: Sequence[Accepted]) -> dic
         "f1": _of_squad("f1", *spaced),
         "rouge_l": float(rouge["rougeL_fmeasure"]),
     }
-
-
-def _as_rows(references: Sequence[Accepted]) -> list[Sequence[str]]:
-    return [[row] if isinstance(row, str) else row for row in references]
 
 
 def _of_squad(score: str, written: list[str], accepted: list[list[str]]) -> float:
@@ -97,7 +93,7 @@ def doubts_on_references(
     of_all = f"of {len(references)} test rows have answers that"
     if long := sum(length > limit for length in lengths):
         yield f"{long} {of_all} are longer than the model may write: `task.new_tokens` ({limit})"
-    if blurred := sum(any(map(NEEDS_SIGNS.search, row)) for row in _as_rows(references)):
+    if blurred := sum(any(map(NEEDS_SIGNS.search, row)) for row in references):
         yield (
             f"{blurred} {of_all} depend on signs or articles, which SQuAD's `exact_match` and `f1`"
             " drop, so that 5 matches -5; `strict_match` keeps them"

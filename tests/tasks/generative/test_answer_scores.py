@@ -24,22 +24,22 @@ def test_guessing_one_of_two_words_gets_half_of_the_answers():
 
 
 def test_scores_are_those_counted_by_hand():
-    scores = score_written(["The Cat!", "red big", ""], ["cat", "big red box", "dog"])
+    scores = score_written(["The Cat!", "red big", ""], [["cat"], ["big red box"], ["dog"]])
     expected = {"exact_match": 1 / 3, "f1": (1 + 0.8) / 3, "rouge_l": (2 / 3 + 0.4) / 3}
     assert scores == pytest.approx(expected | {"strict_match": 0})
 
 
 def test_references_that_no_answer_can_match_are_counted():
-    long, signs = doubts_on_references(["café", "да", "?"], [5, 4, 1], 4)
+    long, signs = doubts_on_references([["café"], ["да"], ["?"]], [5, 4, 1], 4)
     assert long.startswith("1 of 3 test rows have answers that are longer")
     assert signs.startswith("1 of 3 test rows have answers that depend on signs")
 
 
 def test_only_the_strict_match_tells_signs_apart():
-    references = ["-5", "1.5", "3/4", "C++", "A"]
+    references = [["-5"], ["1.5"], ["3/4"], ["C++"], ["A"]]
     scores = score_written(["5", "15", "34", "C#", "the"], references)
     assert (scores["exact_match"], scores["strict_match"]) == (1, 0)
-    harmless = ["The U.S.", "1,000 men", "COVID-19", "A cat, a dog!"]
+    harmless = [["The U.S."], ["1,000 men"], ["COVID-19"], ["A cat, a dog!"]]
     [doubt] = doubts_on_references(references + harmless, [], 1)
     assert doubt.startswith("5 of 9")
 
