@@ -41,10 +41,5 @@ def last_layer(module: nn.Module, layout: Layout, forward: Callable[[], object])
         return ()
     later = used[len(used) - 1 - used[::-1].index(matrices[-1]) :]
     layer = matrices[-1].rpartition(".")[0]
-    return tuple(
-        name for name in layout.names if name in later or (layer and _layer_of(name) == layer)
-    )
-
-
-def _layer_of(name: str) -> str:
-    return name.rpartition(".")[0]
+    own = [name for name in layout.names if layer and name.rpartition(".")[0] == layer]
+    return tuple(name for name in layout.names if name in later or name in own)
