@@ -343,8 +343,7 @@ def batch_warnings(model: Model, read: Read, rows: Rows, *, checks_loss: bool) -
 def _evaluated(model: Model, read: Read, batches: Sequence[Rows]) -> list[float] | None:
     """Return the loss, the score and the other metrics."""
     try:
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # about classes that these few samples lack
+        with warnings.catch_warnings(action="ignore"):  # about classes that these few samples lack
             found = evaluate(model, lambda: map(read, batches))[1]
     except Exception:  # user code may raise anything; the trial reports what matters
         return None

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import is_dataclass, replace
 from itertools import accumulate, pairwise
-from math import exp, isclose, isnan, nan
+from math import exp, inf, isclose, isnan, nan
 from operator import itemgetter
 from typing import Any, cast
 
@@ -87,20 +87,16 @@ def evaluate(
     optional: names samples on which the task's metrics may fail. Their score is then NaN.
     """
     model.set_mode(False)
-    if model.meters:
-        return _evaluate(model, batches(), _Library(model, model.meters()), optional)
-    if not model.metrics:
-        return _evaluate(model, batches(), _Default(model), optional)
     try:
-        limit = CHUNK_BYTES if model.joiner.has_rows else float("inf")
-        return _evaluate(model, batches(), _Own(model, model.metrics, limit), optional)
+        limit = CHUNK_BYTES if model.joiner.has_rows else inf
+        return _evaluate(model, batches(), _meter_of(model, limit), optional)
     except _NotAMean as error:
         warn_user(
             f"the metric `{error}` isn't a mean over samples, so all outputs of an evaluation are"
             " kept in memory; `meters` computes metrics a batch at a time",
             TaskWarning,
         )
-    return _evaluate(model, batches(), _Own(model, model.metrics, float("inf")), optional)
+    return _evaluate(model, batches(), _meter_of(model), optional)
 
 
 @torch.no_grad()
@@ -148,12 +144,15 @@ def _are_nan(outputs: Any, loss: float) -> bool:
     return logits is not None and _has_nan(logits) and bool(logits.isnan().all())
 
 
-def _score_of(model: Model, outputs: Any, y: Any, rows: int) -> float:
-    meter: _Meter = _Default(model)
+def _meter_of(model: Model, limit: float = inf) -> "_Meter":
+    """limit: the bytes of outputs that the task's own `metrics` gets at once."""
     if model.meters:
-        meter = _Library(model, model.meters())
-    elif model.metrics:
-        meter = _Own(model, model.metrics, float("inf"))
+        return _Library(model, model.meters())
+    return _Own(model, model.metrics, limit) if model.metrics else _Default(model)
+
+
+def _score_of(model: Model, outputs: Any, y: Any, rows: int) -> float:
+    meter = _meter_of(model)
     meter.add(outputs, y, rows)
     score = next(iter(_result(meter, nan, OF_A_CLIENT).values()))
     return nan if score is None else score
