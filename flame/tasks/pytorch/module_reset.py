@@ -29,11 +29,10 @@ class Isolation:
         self._module = module
         named = module.named_parameters()
         self._frozen = {name: weight for name, weight in named if name not in sent}
-        self._checksums = {name: _checksum(weight) for name, weight in self._frozen.items()}
-        self._copies: dict[str, Tensor] = {}
-        if size_of([*self._frozen.values()]) <= COPIED_BYTES:
-            self._copies = {name: weight.detach().clone() for name, weight in self._frozen.items()}
-        self._constants = [(value, value.clone()) for value in _constants(module)]
+        is_small = size_of(self._frozen) <= COPIED_BYTES
+        copied = [*_constants(module), *(self._frozen.values() if is_small else ())]
+        self._copies = [(value, value.detach().clone()) for value in copied]
+        self._checksums = {name: _checksum(it) for name, it in self._frozen.items() if not is_small}
 
     @contextmanager
     def guard(self, who: str) -> Iterator[None]:
@@ -57,18 +56,15 @@ class Isolation:
             for weight, kind, before in hooks:
                 # Autograd keeps a reference to this very dict, so it is changed in place.
                 _refill(getattr(weight, kind) or {}, before)
-            for value, first in self._constants:
+            for value, first in self._copies:
                 if not _same_bits(value, first):
                     value.data = first.clone()
-            self._restore_frozen(who)
+            self._release_frozen(who)
 
-    def _restore_frozen(self, who: str) -> None:
+    def _release_frozen(self, who: str) -> None:
         for name, weight in self._frozen.items():
             weight.grad = None
-            if name in self._copies:
-                if not _same_bits(weight, self._copies[name]):
-                    weight.data = self._copies[name].clone()
-            elif _checksum(weight) != self._checksums[name]:
+            if name in self._checksums and _checksum(weight) != self._checksums[name]:
                 raise ConfigError(
                     f"{who} changes the frozen weight `{name}`, which all clients of a process"
                     " share, and the model is too large to keep a second copy",
