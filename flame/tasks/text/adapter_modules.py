@@ -122,7 +122,7 @@ def insert_modules(encoder: nn.Module, pretrained: Pretrained, trainable: Traina
     else:
         places = (FEED_FORWARD.get(kind, BERT_FEED_FORWARD),)
     for number, _ in encoder.get_submodule(f"{STACKS[kind]}.layer").named_children():
-        if int(number) >= _first(pretrained, trainable):
+        if int(number) >= (first_layer(pretrained, trainable) or 0):
             for place in places:
                 encoder = replace_at(
                     encoder,
@@ -197,7 +197,7 @@ def trainable_names(
         )
     if trainable.last_layers:
         inside = f"encoder.{STACKS[pretrained.kind]}.layer."
-        first = _first(pretrained, trainable)
+        first = first_layer(pretrained, trainable) or 0
         chosen = [
             name
             for name in chosen
@@ -230,10 +230,6 @@ def initial(
         else:
             theta[part] = 0
     return theta
-
-
-def _first(pretrained: Pretrained, trainable: Trainable) -> int:
-    return pretrained.layers - trainable.last_layers if trainable.last_layers else 0
 
 
 def _trains(name: str, part: str) -> bool:
