@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 from zlib import crc32
 
 import orjson
@@ -117,10 +117,16 @@ def loss_drop_note(runs: Iterable["LearningRun"]) -> str | None:
 class RunWithCurve:
     """What a `LearningRun` and an `OpenedRun` have in common."""
 
-    curve: pl.DataFrame
-    task_score: str
-    is_personal: bool
-    has_personal_layers: bool
+    if TYPE_CHECKING:  # a dataclass would take real properties for the defaults of its fields
+
+        @property
+        def curve(self) -> pl.DataFrame: ...
+        @property
+        def task_score(self) -> str: ...
+        @property
+        def is_personal(self) -> bool: ...
+        @property
+        def has_personal_layers(self) -> bool: ...
 
     def lacks_shared_model(self, name: str) -> bool:
         """Whether a score is of a server's model whose personal layers were never trained."""

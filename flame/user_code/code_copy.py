@@ -11,7 +11,7 @@ import re
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from io import BytesIO
@@ -238,16 +238,11 @@ EARLIER_SOURCES = defaultdict[str, set[str]](set)
 _SEEDS_VARY = ContextVar("seeds_vary", default=False)
 
 
-@contextmanager
-def among_seeds(count: int) -> Iterator[None]:
+def among_seeds(count: int) -> AbstractContextManager[object]:
     """Within this, a script asks for `count` seeds at once. Its one `args.seed` can't stand for
     several, so it is then a value like any other, also in the run whose seed equals it.
     """
-    token = _SEEDS_VARY.set(count > 1)
-    try:
-        yield
-    finally:
-        _SEEDS_VARY.reset(token)
+    return _SEEDS_VARY.set(count > 1)
 
 
 def current_code(where: str, kind: type, seed: int | None = None) -> Code:

@@ -9,7 +9,7 @@ import os
 import sys
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from enum import Enum
 from io import BytesIO
@@ -144,14 +144,9 @@ def _dtype_of(value: Any) -> np.dtype | None:
     return dtype if isinstance(dtype, np.dtype) else None
 
 
-@contextmanager
-def allowing_missing_data() -> Iterator[None]:
+def allowing_missing_data() -> AbstractContextManager[object]:
     """Let code that is loaded inside get `MissingData`, for a caller that trains nothing."""
-    token = _MAY_MISS.set(True)
-    try:
-        yield
-    finally:
-        _MAY_MISS.reset(token)
+    return _MAY_MISS.set(True)
 
 
 class DataUnpickler(SecretsUnpickler):

@@ -12,7 +12,7 @@ import linecache
 import sys
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import Context, ContextVar
 from importlib import import_module, invalidate_caches
 from importlib.abc import Loader, MetaPathFinder
@@ -301,17 +301,12 @@ _UNUSED: dict[frozenset[Module], dict[str, ModuleType]] = {}
 """The last import of some copies, if nothing has run on it."""
 
 
-@contextmanager
-def only_loading() -> Iterator[None]:
+def only_loading() -> AbstractContextManager[object]:
     """Keep what is imported from copies for their next use.
 
     A second import would wrap again what the first has wrapped, such as a function of a library.
     """
-    token = _IS_ONLY_LOADED.set(True)
-    try:
-        yield
-    finally:
-        _IS_ONLY_LOADED.reset(token)
+    return _IS_ONLY_LOADED.set(True)
 
 
 @contextmanager

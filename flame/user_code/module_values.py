@@ -12,7 +12,7 @@ import pickle
 import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from enum import Enum
@@ -84,14 +84,9 @@ class LostValues(Exception):
         return f"{self.what}; {self.hint}"
 
 
-@contextmanager
-def needing_all_values() -> Iterator[None]:
+def needing_all_values() -> AbstractContextManager[object]:
     """Let code that is loaded inside raise LostValues, where it would else warn."""
-    token = _NEEDS_ALL.set(True)
-    try:
-        yield
-    finally:
-        _NEEDS_ALL.reset(token)
+    return _NEEDS_ALL.set(True)
 
 
 @with_config(ConfigDict(ser_json_bytes="hex", val_json_bytes="hex"))

@@ -81,11 +81,8 @@ def current_trial() -> GuardNotes | None:
 def on_trial(algorithm: LocalSgd) -> Iterator[GuardNotes]:
     """Collect the warnings of the calls inside, instead of giving them."""
     _named.pop(type(algorithm), None)
-    token = _trial.set(notes := GuardNotes())
-    try:
+    with _trial.set(notes := GuardNotes()):
         yield notes
-    finally:
-        _trial.reset(token)
 
 
 def watched(algorithm: LocalSgd, function: str, look: Look, *arguments: Any) -> Any:
