@@ -142,11 +142,12 @@ def _described(texts: TextsByName) -> str | None:
     for name, its in _each_once(texts).items():
         *first, last = outlines = [*dict.fromkeys(text.outline for text in its)]
         is_readable = not IS_FOR_OTHERS.get() and all(text.is_readable for text in its)
+        shown = f"`{re.sub(r'\.<(place|code)>$', '', name)}`"
         if is_readable and 1 < len(outlines) <= MOST_TEXTS:
-            readable.append(f"`{name}` ({', '.join(first)} and {last})")
+            readable.append(f"{shown} ({', '.join(first)} and {last})")
         else:
-            others.append(f"`{name}`")
-    names = readable + others
+            others.append(shown)
+    names = [*dict.fromkeys(readable + others)]
     more = f" and {len(names) - MOST_NAMED} more" if len(names) > MOST_NAMED else ""
     return f"other values of {', '.join(names[:MOST_NAMED])}{more}" if names else None
 

@@ -157,7 +157,8 @@ class Code:
             digests = {name: counted_digests(self.modules[name], unused) for name in each.modules}
             counted[where] = short_digest(ascii([each.digest, digests]).encode())
         start = [settings, values.held, *(each.text for each in self.plug_ins.values())]
-        statements = reached_code((it.source for it in self.modules.values()), start)
+        reachable = values.held_modules(self.modules) | {**self.modules}
+        statements = reached_code((it.source for it in reachable.values()), start)
         parts: list[Module | PlugInCode] = [*self.modules.values(), *self.plug_ins.values()]
         imports = {*values.imports, *(name for part in parts for name in part.imports)}
         values = replace(values, counted=counted, unused=(*unused,))

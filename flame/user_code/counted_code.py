@@ -48,6 +48,11 @@ class Statement(NamedTuple):
     def is_function(self) -> bool:
         return self.is_plain and isinstance(self.node, ast.FunctionDef)
 
+    @property
+    def is_code(self) -> bool:
+        """Whether some of it may run after the import."""
+        return any(isinstance(it, ast.FunctionDef | ast.Lambda) for it in ast.walk(self.node))
+
 
 class PlugInCode(NamedTuple):
     """The names of its modules. Of a script's class also the digest, `text_of` it, and imports."""

@@ -11,7 +11,7 @@ import os
 import pickle
 import sys
 from argparse import ArgumentParser, Namespace
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence, Set
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
@@ -21,6 +21,7 @@ from importlib import import_module
 from io import BytesIO
 from itertools import product
 from pathlib import Path
+from threading import local
 from types import FunctionType, ModuleType
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -29,12 +30,12 @@ from pydantic import ConfigDict, with_config
 
 from flame.system.call_cache import memoized
 from flame.system.warning import warn_user
-from flame.user_code.counted_code import statements_of, text_of
+from flame.user_code.counted_code import WORD, statements_of, text_of
 from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart, not_written_out
 from flame.user_code.data_store import MissingData, MissingFile
 from flame.user_code.definitions import PLACE, definitions_of, dump_definitions, named_definitions
 from flame.user_code.digest_exclusions import is_tool
-from flame.user_code.module_search import Module, Modules, is_own, read_modules
+from flame.user_code.module_search import SCRIPTS, Module, Modules, is_own, is_users, read_modules
 from flame.user_code.outside_values import (
     named_arguments,
     named_packages,
@@ -57,6 +58,9 @@ from flame.user_code.value_texts import (
 Texts = dict[str, str]
 OUTSIDE = ""
 _ABSENT = object()
+_NONE: Modules = {}
+_LONGEST_SETTING = 12
+"""Characters of an attribute that counts. A longer one is a time, or a cache."""
 _NO_VALUES = ModuleType, property, classmethod, staticmethod
 _FILLED = WeakKeyDictionary[ModuleType, dict[str, tuple[str | None, str | None]]]()
 """For each value that runs have changed, its text before and after them; None if it had none."""
@@ -116,7 +120,7 @@ class ModuleValues:
     unused: tuple[str, ...] = ()
     packages: tuple[str, ...] = ()
     imports: tuple[str, ...] = ()
-    definitions: Mapping[tuple[str, str], bytes] = field(default_factory=dict, repr=False)
+    definitions: bytes = field(default=b"", repr=False)
 
     def held_modules(self, modules: Modules) -> dict[str, Module]:
         """Return the user's further modules, whose functions or objects are among the values."""
@@ -144,19 +148,29 @@ class ModuleValues:
         return ModuleValues(texts, {})
 
 
-def values_now(modules: Modules) -> ModuleValues:
-    """Return the values of those modules that are imported."""
-    note_sources(modules)
-    secrets, imported = Secrets(), filter(modules.__contains__, [*sys.modules])
-    variables = {name: [*_described(modules[name], secrets)] for name in imported}
+def values_now(
+    modules: Modules, further: Modules = _NONE, words: Set[str] = frozenset()
+) -> ModuleValues:
+    """Return the values of those modules that are imported.
+
+    further: modules of which only the values count whose names consist of these words.
+    """
+
+    def counts(module: str, name: str) -> bool:
+        return module in modules or words >= {*name.partition(".<")[0].split(".")}
+
+    note_sources(every := {**further, **modules})
+    secrets, imported = Secrets(), filter(every.__contains__, [*sys.modules])
+    variables = {it: [*_described(every[it], secrets, partial(counts, it))] for it in imported}
     texts, pickles, first_names = {}, dict[str, dict[str, bytes]](), dict[int, str]()
     arguments, data = None, DataFiles(secrets, _Pickler)
     held, imports = list[str](), set[str]()
     for name, its in variables.items():
         found, pickles[name] = Texts(), {}
         for variable, value, described in its:
-            found |= described.texts
+            found |= {each: text for each, text in described.texts.items() if counts(name, each)}
             imports |= described.imports
+            imports.update(filter(is_users, value.split() if variable.endswith(PLACE) else ()))
             held.append(text_of(described.met, f"{name}.{variable}"))
             if issubclass(type(value), ArgumentParser | Namespace):
                 arguments = [*secrets.without_secrets(sys.argv[1:])]
@@ -166,12 +180,23 @@ def values_now(modules: Modules) -> ModuleValues:
                     pickles[name][variable] = _pickle(
                         first, secrets.hide(name, variable, value), data
                     )
-        _just_described()[sys.modules[name]] = found
+        if name in modules:
+            _just_described()[sys.modules[name]] = found
         if counted := _as_before_runs(sys.modules[name], found):
             texts[name] = counted
     pickles = {name: pickles[name] for name in texts}
     values = ModuleValues(texts, pickles, arguments, secrets.held, os.getpid(), (*data.files,))
     return replace(values, held="\n".join(held), imports=(*sorted(imports),))
+
+
+def with_held(values: ModuleValues, modules: Modules) -> ModuleValues:
+    """Add the values that the held code names. Those that only its imports name may be for logs."""
+    held, places = values.held_modules(modules), [f"{each}." for each in values.imports]
+    direct = (it for it in held.values() if any(at.startswith(f"{it.name}.") for at in places))
+    code = (each.text for it in direct for each in statements_of(it.source) if each.is_code)
+    own = {name: module for name, module in modules.items() if name in values.texts}
+    words = {*WORD.findall(" ".join([values.held, *code]))}
+    return values_now(own, held, words) if held else values
 
 
 def with_outside(
@@ -311,8 +336,14 @@ def _set_values(
 
 def _set_definitions(values: ModuleValues, modules: Modules, undo: ExitStack) -> dict[str, Texts]:
     """Like `_set_values`. All are loaded first, since a wrapper holds the import's function."""
-    lost = [at for at in values.definitions if _SET_HERE.get(".".join(at) + PLACE) is False]
-    for (module, name), value in {at: pickle.loads(values.definitions[at]) for at in lost}.items():
+    sent = pickle.loads(values.definitions) if values.definitions and lost_values() else {}
+    lacking = {name for name, is_set in _SET_HERE.items() if not is_set}
+    lost = {
+        at: value
+        for at, value in sent.items()
+        if ".".join(at) + PLACE in lacking or (".".join(at) in lacking and is_of_script(value))
+    }
+    for (module, name), value in lost.items():
         undo.callback(_swap, sys.modules[module], name, _swap(sys.modules[module], name, value))
     texts = {module: texts_of(modules[module]) for module, _ in lost}
     for module, name in lost:
@@ -400,21 +431,26 @@ def texts_of(module: Module, listed: ListedNames | None = None) -> Texts:
     return {name: text for *_, each in described for name, text in each.texts.items()}
 
 
-def _described(module: Module, secrets: Secrets) -> Iterator[tuple[str, Any, ValueTexts]]:
+def _described(
+    module: Module, secrets: Secrets, counts: Callable[[str], bool] = bool
+) -> Iterator[tuple[str, Any, ValueTexts]]:
     project = module.path.parents[module.file.count("/")]
     owner = sys.modules.get(module.name)
     for name, value in (*_variables(owner, module), *definitions_of(owner, module)):
-        yield name, value, ValueTexts(module.name, name, value, project, secrets)
+        if counts(name):
+            yield name, value, ValueTexts(module.name, name, value, project, secrets)
 
 
 def _variables(owner: Any, module: Module, prefix: str = "") -> Iterator[tuple[str, Any]]:
     """Yield those of a module and of its classes, without what the source says by itself."""
     for name, value in [*getattr(owner, "__dict__", {}).items()]:
         kind, is_special = type(value), name.startswith(("__", "@")) or name in BOOKKEEPING
+        is_special &= not (kind is FunctionType and value.__module__ in SCRIPTS)
         is_definition = issubclass(kind, type | FunctionType) and value.__name__ == name
         if not is_definition or is_of_script(value):
             if not (is_special or issubclass(kind, _NO_VALUES)):
                 yield prefix + name, value
+            yield from _settings_on(value, prefix + name) if kind is local else ()
         elif (value.__module__, value.__qualname__) != (module.name, prefix + name):
             defined = (each.name for each in statements_of(module.source))
             if prefix + name in defined and is_own(value):  # a script may have put it there
@@ -423,9 +459,15 @@ def _variables(owner: Any, module: Module, prefix: str = "") -> Iterator[tuple[s
             if value.__defaults__ or value.__kwdefaults__:
                 yield prefix + name, value
             if not value.__closure__:  # those of a decorator's wrapper are counters and timers
-                yield from _variables(value, module, f"{prefix}{name}.")
+                yield from _settings_on(value, prefix + name)
         elif not issubclass(value, Enum):
             yield from _variables(value, module, f"{prefix}{name}.")
+
+
+def _settings_on(owner: FunctionType | local, name: str) -> Iterator[tuple[str, Any]]:
+    for key, value in [*vars(owner).items()]:
+        if type(value) in (bool, int, float, str) and len(str(value)) <= _LONGEST_SETTING:
+            yield from [] if key.startswith("_") else [(f"{name}.{key}", value)]
 
 
 def _can_import(name: str, arguments: Sequence[str] | None) -> bool:

@@ -76,7 +76,17 @@ def is_of_script(definition: Any) -> bool:
     if isinstance(definition, type | FunctionType) and LOCAL in definition.__qualname__:
         is_plug_in = isinstance(definition, type) and issubclass(definition, BaseModel)
         return module in SCRIPTS or is_plug_in or is_users(module or "builtins")
-    return module in SCRIPTS
+    return module in SCRIPTS or _has_borrowed_name(definition)
+
+
+def _has_borrowed_name(value: Any) -> bool:
+    """Whether it is a wrapper of the script, whose name from `functools.wraps` leads elsewhere."""
+    if type(value) is not FunctionType or value.__globals__.get("__name__") not in SCRIPTS:
+        return False
+    found: Any = sys.modules.get(value.__module__)
+    for name in value.__qualname__.split("."):
+        found = getattr(found, name, None)
+    return hasattr(value, "__wrapped__") and found is not value
 
 
 def names_a_copy(module: str, name: str) -> bool:

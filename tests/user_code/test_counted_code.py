@@ -514,8 +514,18 @@ def test_a_module_counts_of_which_the_script_hands_over_a_function(run):
         ),
         ("def rate(): ...", "utils.rate = rates.chosen", "rates.RATE"),
         ("import os\ndef rate(): return float(os.environ['SECRET_RATE'])", "", "SECRET_RATE"),
+        (
+            "its = []\ndef rate(): return its[0]()",
+            "utils.its += [lambda: rates.RATE]",
+            "rates.RATE",
+        ),
     ],
-    ids=["a thread's", "a module of the script's", "a variable like a key"],
+    ids=[
+        "a thread's",
+        "a module of the script's",
+        "a variable like a key",
+        "one that the script reads",
+    ],
 )
 def test_a_value_counts_wherever_the_script_has_set_it(run, monkeypatch, utils, start, name):
     def run_with(rate):
@@ -572,6 +582,23 @@ CHOICES = {  # utils.py, and the script
         f"class A(pydantic.BaseModel): _it: float = {VALUE}\ndef rate(): return A()._it",
         "",
     ),
+    "a member": (
+        f"import enum\nclass A(enum.Enum): it = {VALUE}\ndef rate(): return A.it.value",
+        "",
+    ),
+    "a context's variable": (
+        "import contextvars\nit = contextvars.ContextVar('it')\ndef rate(): return it.get()",
+        f"utils.it.set({VALUE})",
+    ),
+    "a dict's default": (
+        "import collections\ndef rate(): return its.default_factory()",
+        f"IT = {VALUE}\nutils.its = utils.collections.defaultdict(lambda: IT, other=1)",
+    ),
+    "a dict's attribute": (
+        "class A(dict): __getattr__ = lambda self, key: self[key] if key in self else super().x\n"
+        "its = A(it=0.1)\ndef rate(): return its.it",
+        "if os.getenv('FAST'): utils.its.it = 0.3",
+    ),
     "a namesake": (
         "import fast\nfrom slow import rate",
         "if os.getenv('FAST'): utils.rate = fast.rate",
@@ -592,6 +619,18 @@ CHOICES = {  # utils.py, and the script
     "a function's attribute": (
         "def rate(): return getattr(rate, 'it', 0.1)",
         "if os.getenv('FAST'): utils.rate.it = 0.3",
+    ),
+    "a partial": (
+        "def rate(it=0): return it",
+        f"utils.rate = functools.partial(utils.rate, {VALUE})",
+    ),
+    "a wrapper's global": (
+        "def rate(): return 1",
+        f"BY = '{{}}'.format({VALUE})\nutils.rate = functools.wraps(utils.rate)(lambda: float(BY))",
+    ),
+    "a special method": (
+        "class A: ...\ndef rate(): return A().it",
+        f"IT = {VALUE}\nutils.A.__init__ = lambda self: setattr(self, 'it', IT)",
     ),
 }
 
@@ -619,6 +658,14 @@ GIVEN = {  # utils.py, and a script that makes its rate 0.3
         "utils.STEP = 0.2\nutils.rate = utils.counted(utils.rate); utils.rate.by = 1",
     ),
     "a lambda": ("def rate(): return 0.1", "RATE = 0.3\nutils.rate = lambda: RATE"),
+    "two wrappers with one variable": (
+        "def first(): ...\ndef second(): return 0\ndef rate(): first(); return second()",
+        "its = []\nutils.first = lambda: its.append(0.3)\nutils.second = lambda: its.pop()",
+    ),
+    "a cache and a thread's counter": (
+        "import threading\nits = threading.local()\ndef rate(): return 0.3",
+        "utils.rate.cache, utils.its.depth = list(range(5000)), 0",
+    ),
     "a class": ("from slow import A\ndef rate(): return A.it", "utils.A = fast.A"),
     "two names of a wrapper": (
         "from slow import rate",
@@ -628,7 +675,7 @@ GIVEN = {  # utils.py, and a script that makes its rate 0.3
         "import slow\nfrom slow import rate as own\ndef rate(): return slow.rate() + own()",
         f"import slow\n{WRAPS}\nslow.rate = scaled(slow.rate, 2)",
     ),
-    **{name: CHOICES[name] for name in [*CHOICES][5:]},
+    **{name: CHOICES[name] for name in [*CHOICES][[*CHOICES].index("a namesake") :]},
 }
 
 
@@ -649,6 +696,53 @@ def test_a_real_run_gets_the_functions_that_the_script_has_set(run, monkeypatch,
     assert real.verdict == "COMPLETED", real.reason
     Path("method.py").write_text(METHOD % sys.modules["utils"].rate())
     assert model_of(real.path) == model_of(run(runs="fresh"))
+
+
+@pytest.mark.slow
+@pytest.mark.real
+@pytest.mark.parametrize(("mode", "files"), [("a", "log"), ("w", "runs/*_real/logs/w0*")])
+def test_a_wrapper_in_a_real_run_logs_to_the_scripts_file_if_it_appends(run, mode, files):
+    run(
+        start=f"import utils\nLOG = open('log', {mode!r})\n"
+        "utils.rate = lambda: print(MARK, file=LOG) or 1\nMARK = 'before'"
+    )
+    with (main := sys.modules["__main__"]).LOG:
+        main.MARK = "in a worker"
+        settings = SETTINGS | {"stop": {"rounds": 1}, "method": "method:Scaled"}
+        world = library.World(kind="real", workers=1, wait=False)
+        assert (
+            library.run(library.Condition(task="task:Mine", **settings), world).verdict
+            == "COMPLETED"
+        )
+    assert "in a worker" in "".join(it.read_text() for it in Path().glob(files))
+
+
+@pytest.mark.slow
+def test_what_only_the_imports_of_a_held_module_name_does_not_count(run):
+    Path("logs.py").write_text("import time\nT0 = time.time()\ndef log(): print(time.time() - T0)")
+    Path("rates.py").write_text("import logs\ndef slow(): return 0.1")
+    start = "import rates, time, utils\nutils.rate = rates.slow\nutils.draw.began = time.time() / 7"
+    assert run(start=start) == run(start=start)
+
+
+@pytest.mark.slow
+def test_a_scripts_class_runs_the_scripts_wrapper_of_a_modules_function(run, kernel):
+    def trained(by):
+        main = script(
+            kernel,
+            f"import functools, utils\n{WRAPS}\nrate = scaled(utils.rate, {by})\n"
+            + METHOD % "rate()",
+        )
+        settings = SETTINGS | {"stop": {"rounds": 3}, "method": main.Scaled()}
+        return library.run(
+            library.Condition(task="task:Mine", seed=1, **settings), resume=True
+        ).path
+
+    Path("utils.py").write_text("def rate(): return 0.25")
+    first = trained(1)
+    second = trained(2)
+    Path("method.py").write_text(METHOD % 0.5)
+    assert model_of(first) != model_of(second) == model_of(run(runs="fresh"))
 
 
 ODD = """

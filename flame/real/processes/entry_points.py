@@ -218,7 +218,10 @@ class _Child:
         os.environ.clear()
         os.environ.update(self._spec.environment)
         inherit_digests(self._spec.digests)
-        join_group(self._spec.group)
+        try:
+            join_group(self._spec.group)
+        except PermissionError:  # the server has ended the group already, and has said why
+            raise SystemExit(1) from None
         pin_to(self._spec.seat(self._name).cores)
         if self._spec.group == 0:
             self.report(Founded())

@@ -36,7 +36,7 @@ def cached_inputs(code: Code, attributes: Collection[str] = ()) -> Iterator[Inpu
         return
     held = code.values.held_modules(modules) if code.values else {}
     yield from (look_at("read", str(it.path)) for it in held.values())
-    caches = [*_filled_caches(modules)]
+    caches = [*_filled_caches(held | {**modules})]
     variables = {part for name, _ in changed_by_runs(modules) for part in name.split(".")[1:]}
     variables.update(attributes)
     functions = {"<module>", *attributes, *(each.__name__ for each in caches)}
