@@ -38,12 +38,9 @@ def definitions_of(owner: Any, module: Module, prefix: str = "") -> Iterator[tup
         parts = dict[str, Any]()
         with suppress(Exception):  # such as a lazy module, whose attributes may raise anything
             parts |= () if name.startswith(("@", "__annotate")) else _parts(value, module)
-        plain = (
-            key
-            for key in parts
-            if key in ("place", "code") or type(parts[key]) in (bool, int, float)
-        )
-        yield from ((f"{prefix}{name}.<{key}>", parts[key]) for key in plain)
+        for key, part in parts.items():
+            if key in ("place", "code") or type(part) in (bool, int, float):
+                yield f"{prefix}{name}.<{key}>", part
         if issubclass(type(value), type) and parts.get("place") == f"{module.name}.{prefix}{name}":
             yield from definitions_of(value, module, f"{prefix}{name}.")
 
