@@ -35,7 +35,15 @@ from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart, n
 from flame.user_code.data_store import MissingData, MissingFile
 from flame.user_code.definitions import PLACE, definitions_of, dump_definitions, named_definitions
 from flame.user_code.digest_exclusions import is_tool
-from flame.user_code.module_search import SCRIPTS, Module, Modules, is_own, is_users, read_modules
+from flame.user_code.module_search import (
+    SCRIPTS,
+    Module,
+    Modules,
+    is_own,
+    is_users,
+    read_modules,
+    with_parents,
+)
 from flame.user_code.outside_values import (
     named_arguments,
     named_packages,
@@ -170,7 +178,11 @@ def values_now(
         for variable, value, described in its:
             found |= {each: text for each, text in described.texts.items() if counts(name, each)}
             imports |= described.imports
-            imports.update(filter(is_users, value.split() if variable.endswith(PLACE) else ()))
+            for place in value.split() if variable.endswith(PLACE) else ():
+                homes = (
+                    it for it in with_parents(place) if it in sys.modules and it not in modules
+                )
+                imports.update(filter(is_users, homes))
             held.append(text_of(described.met, f"{name}.{variable}"))
             if issubclass(type(value), ArgumentParser | Namespace):
                 arguments = [*secrets.without_secrets(sys.argv[1:])]
@@ -191,12 +203,12 @@ def values_now(
 
 def with_held(values: ModuleValues, modules: Modules) -> ModuleValues:
     """Add the values that the held code names. Those that only its imports name may be for logs."""
-    held, places = values.held_modules(modules), [f"{each}." for each in values.imports]
-    direct = (it for it in held.values() if any(at.startswith(f"{it.name}.") for at in places))
+    if not (held := values.held_modules(modules)):
+        return values
+    direct = (module for name, module in held.items() if name in values.imports)
     code = (each.text for it in direct for each in statements_of(it.source) if each.is_code)
     own = {name: module for name, module in modules.items() if name in values.texts}
-    words = {*WORD.findall(" ".join([values.held, *code]))}
-    return values_now(own, held, words) if held else values
+    return values_now(own, held, {*WORD.findall(" ".join([values.held, *code]))})
 
 
 def with_outside(
