@@ -116,7 +116,8 @@ def run_logged(condition: Condition, world: World, folder: Path, near_version: i
         stack.callback(os.environ.pop, CALL_LOG)
         with following():
             launch = stack.enter_context(launching(condition, world, Ui()))
-        launch.prepared.try_out(is_claimed=True)  # the log must lack the trial's calls
+        notes = launch.prepared.try_out(is_claimed=True)
+        notes.results.discard()  # or the log would lack the first jobs
         with following():
             return RunDir(start(launch, "trace", folder).path)
 

@@ -26,6 +26,7 @@ from flame.runtime.compute.learner_setup import opener_for
 from flame.runtime.compute.pool_size import combining_here, local_executor
 from flame.runtime.compute.ray_executor import Ray, inputs_of
 from flame.runtime.compute.stacked_clients import why_alone
+from flame.runtime.compute.trial_results import ReusingExecutor
 from flame.runtime.latency import latency_of
 from flame.runtime.resource_meter import Meter
 from flame.runtime.run_assembly import Roles
@@ -81,7 +82,7 @@ def simulate(
         with closing(run_files):
             watcher.cpu = CpuLog(path, goes_on=kept is not None)
             roles = _roles(path, prepared, kept)
-            with closing(executor_of(path, condition, world, learner)) as executor:
+            with closing(_executor(path, prepared)) as executor:
                 simulation = _driver(path, prepared, roles, executor, run_files, watcher)
                 outcome = simulation.run(kept)
                 counts = executor.counts()
@@ -110,6 +111,14 @@ def _roles(path: Path, prepared: PreparedRun, kept: SimulationState | None) -> R
     if counter := form_counter(condition, facts.work, lambda: learner, path):
         roles.server.count_with(counter)
     return roles
+
+
+def _executor(path: Path, prepared: PreparedRun) -> Executor:
+    world, notes = prepared.world, prepared.notes
+    executor = executor_of(path, prepared.condition, world, prepared.learner)
+    if notes and notes.jobs and world.executor is None:  # other executors round otherwise
+        return ReusingExecutor(executor, notes.results)
+    return executor
 
 
 def _driver(

@@ -353,6 +353,8 @@ class Simulation:
             return ComputeFailed(job.number, "dropped")
         finished = self._finished = job.ticket.wait()
         self._awaited_s += perf_counter() - begun
+        if finished.is_from_trial:  # the trial's time counts, or short runs would look fast
+            self._started -= finished.seconds
         if finished.result is None:
             self.failures.append(finished)
             return ComputeFailed(job.number, finished.error or "no result")

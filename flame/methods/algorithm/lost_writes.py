@@ -65,6 +65,7 @@ class GuardNotes:
     """What the calls of a trial have shown."""
 
     warnings: list[str | Doubt] = field(default_factory=list)
+    has_side_effects: bool = False
     reads_goal: bool = False
 
 
@@ -120,6 +121,8 @@ def _report_change(algorithm: LocalSgd, function: str, place: str, *, is_new: bo
     attribute = place.removeprefix("`self.").removesuffix("`")
     if is_new and isinstance(getattr(type(algorithm), attribute, None), cached_property):
         return
+    if trial := current_trial():
+        trial.has_side_effects = True
     what = f"changes {place}, but neither another process nor a resumed run gets that change"
     report(algorithm, function, Lost(what, f"if results depend on it, {_where_to_keep(function)}"))
 

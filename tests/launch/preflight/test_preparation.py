@@ -2,6 +2,7 @@
 
 import gc
 import weakref
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ from flame.cli import app
 from flame.launch.preflight.preparation import prepare, sharing_trials
 from flame.study.local_processes import Processes
 from flame.study.study import _elsewhere
-from tests.methods.algorithm.small import Small, X, Y, condition, said
+from tests.methods.algorithm.small import Small, X, Y, condition, digests, said
 
 pytestmark = pytest.mark.slow
 CALLS = Path(".cache/calls")  # a write to any other file would end the trial
@@ -50,12 +51,25 @@ class Counts(flame.Algorithm):
         return super().fit(client)
 
 
-def test_a_run_has_one_trial_and_a_kept_one_has_none():
-    of = condition(Counts(), task=Noted())
-    flame.run(of)
+@pytest.mark.parametrize(
+    ("settings", "repeated"), [({}, 2), ({"eval": {"blocks": True, "seconds": 5}}, 6)], ids=str
+)
+def test_a_run_reuses_only_the_very_same_jobs(settings, repeated, monkeypatch):
+    of = condition(Counts(), task=Noted(), **settings)
+    reusing = flame.run(of)
+    assert calls() == (1, 12 + repeated)
+    monkeypatch.setattr("flame.runtime.compute.trial_results.KEPT_BYTES", 0)
+    assert digests(flame.run(of)) == digests(reusing)
     assert calls() == (1, 12 + 10)
     flame.run(of, resume=True)
     assert calls() == (1, 0)
+
+
+def test_the_wall_time_counts_the_reused_jobs(monkeypatch):
+    monkeypatch.setattr(
+        "flame.launch.preflight.trial.first_rounds.perf_counter", count(0, 1e6).__next__
+    )
+    assert flame.run(condition(Counts())).wall_s // 1e6 == 8
 
 
 def test_the_command_line_prepares_once():
@@ -65,7 +79,7 @@ def test_the_command_line_prepares_once():
         "run_sets": {"few": {"baselines": ["mine"], "task": f"{__name__}:Noted", **sizes}},
     }
     Path("experiments.yaml").write_text(yaml.safe_dump(file))
-    for fits in (12 + 10, 0):
+    for fits in (14, 0):
         done = CliRunner().invoke(app, ["run", "few", "--yes", "--pool", "0", "--resume"])
         assert done.exit_code == 0, done.output
         assert calls() == (1, fits)

@@ -74,6 +74,8 @@ def needs_rounds(condition: Condition, learner: Learner) -> bool:
 
 def try_first_rounds(condition: Condition, learner: Learner, notes: TrialNotes) -> ServerRole:
     """Return the server as the rounds have left it. Raises ConfigError if the method fails."""
+    if not learner.task.is_repeatable:
+        notes.results.discard()
     if not isinstance(condition.method, Algorithm):
         return _simulate(condition, learner, notes)
     from flame.methods.algorithm.lost_writes import on_trial
@@ -84,6 +86,8 @@ def try_first_rounds(condition: Condition, learner: Learner, notes: TrialNotes) 
             server = _simulate(condition, learner, notes)
         finally:  # they count also if the rounds are stopped
             notes.warnings += guards.warnings
+    if guards.has_side_effects:  # then the run's own calls must have them too
+        notes.results.discard()
     notes.reads_goal = guards.reads_goal
     orders = server.orders
     assert isinstance(orders, AlgorithmMessageBuilder)
@@ -180,17 +184,19 @@ class _Computer:
         if self._calls[call] == 1 and not isinstance(request, Evaluate):
             again, seconds = self._timed(request)  # the first time has also filled caches
             self._check_repeat(request, result, again)
+        finished = Finished(result, None, seconds, self.learner.moved())
         is_sampled = self._calls[call] <= COMPARED_JOBS and isinstance(request, Work | Combine)
         if notes.is_fedavg and is_sampled:
             notes.is_fedavg = fedavg_agrees(method, self.learner, request, result)
         if isinstance(request, Work) and isinstance(result, Worked):
             self._note_job(request, result, seconds)
+            notes.results.keep(request, finished)
         elif isinstance(request, Combine) and isinstance(result, CombineResult):
             self._note_combined(request, result)
         elif isinstance(result, Evaluated):
             notes.metrics = [*metrics_of(result, self.learner.facts.score)]
         self.running, self._generators = None, GeneratorWatch()
-        return Finished(result, None, seconds, self.learner.moved())
+        return finished
 
     def _timed(self, request: Request) -> tuple[Result, float]:
         self.learner.gradients.clear()
@@ -214,6 +220,7 @@ class _Computer:
             warning = f"this run can't be repeated bit for bit, since {MPS_VARIES}"
         self.notes.warnings.append(warning)
         self.notes.has_differed = True
+        self.notes.results.discard()
 
     def _note_job(self, work: Work, worked: Worked, seconds: float) -> None:
         notes, condition = self.notes, self.condition
