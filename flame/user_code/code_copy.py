@@ -493,8 +493,9 @@ def uncopied_modules(settings: Iterable[Any], apart: Iterable[str]) -> list[str]
 
     apart: modules that don't affect the results, such as that of a callback.
     """
-    copies = running_code().modules
-    imported = imported_beside(running_code().sources)
+    copies, values = running_code().modules, running_code().values
+    apart = [*apart, *(values.imports if values else ())]  # these are among the run's inputs
+    imported = imported_beside(running_code().sources) & sys.modules.keys()  # not only looked for
     found = {*imported, *_named_in([*settings])} - copies.keys() - read_modules(apart).keys()
     # A library imports hundreds of its modules late, so each package is looked for only once.
     packages = {name.partition(".")[0] for name in found}
