@@ -10,25 +10,18 @@ up to 0.15 have none, and unused functions come and go. Another process only has
 `<place>`, since a notebook may choose another `def` than its workers.
 """
 
-import os
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from contextvars import ContextVar
 from enum import Enum
 from functools import partial, partialmethod, reduce
-from importlib import import_module
-from io import BytesIO, TextIOWrapper
-from pkgutil import resolve_name
-from types import CellType, CodeType, FunctionType, ModuleType
+from types import CellType, FunctionType, ModuleType
 from typing import Any
 
-import cloudpickle
-
-from flame.system.annotations import with_quoted_annotations
 from flame.user_code.counted_code import number_among_namesakes
 from flame.user_code.module_search import SCRIPTS, Module, is_own, is_users
-from flame.user_code.value_digests import is_importable
+from flame.user_code.script_settings import SEED
 
 PLACE = ".<place>"
 
@@ -66,10 +59,25 @@ def _parts(value: Any, module: Module) -> Iterator[tuple[str, Any]]:
         if home in SCRIPTS or is_users(home):
             yield "place", f"{home}.{value.__code__.co_qualname} {inside.get('place', '')}".strip()
         if home in SCRIPTS:
-            yield "code", with_quoted_annotations(value)  # no name leads to a copy
+            yield from _code_and_seeds(value)
         elif home == module.name and inner is value:
             name, line = value.__code__.co_qualname, value.__code__.co_firstlineno
             yield "def", number_among_namesakes(name, line, module.source)
+
+
+def _code_and_seeds(function: FunctionType) -> Iterator[tuple[str, Any]]:
+    """Yield a copy, which no borrowed name leads to. A seed is apart, since it may be the run's."""
+    code, variables = function.__code__, function.__globals__
+    cells = dict(zip(code.co_freevars, function.__closure__ or (), strict=True))
+    names = (name for name in (*code.co_names, *cells) if SEED in name.lower())
+    read = {it: cells[it].cell_contents if it in cells else variables.get(it) for it in names}
+    yield from (seeds := {name: it for name, it in read.items() if type(it) is int}).items()
+    closure = tuple(CellType(None) if name in seeds else cell for name, cell in cells.items())
+    copy = FunctionType(
+        code, variables | dict.fromkeys(seeds), None, function.__defaults__, closure
+    )
+    copy.__kwdefaults__, copy.__dict__ = function.__kwdefaults__, vars(function)
+    yield "code", copy
 
 
 def named_definitions(module: str, names: Iterable[str]) -> Iterator[tuple[str, Any]]:
@@ -78,49 +86,3 @@ def named_definitions(module: str, names: Iterable[str]) -> Iterator[tuple[str, 
         *classes, last = name.split(".")
         with suppress(KeyError, AttributeError):  # the run has deleted it
             yield name, vars(reduce(getattr, classes, sys.modules[module]))[last]
-
-
-def dump_definitions(texts: Mapping[str, Iterable[str]]) -> bytes:
-    """Pickle them by module and name, for a process that has only the imports.
-
-    They share one pickle, since two wrappers may share a variable.
-    """
-    found = {}
-    for module, names in texts.items():
-        for name, value in named_definitions(module, names):
-            with suppress(Exception):  # a process that needs it says so
-                _Pickler(BytesIO(), [value]).dump(value)
-                found[module, name] = value
-    _Pickler(file := BytesIO(), found.values()).dump(found)
-    return file.getvalue()
-
-
-class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-    """A wrapper has the name of the function that it holds. So only the latter goes by name."""
-
-    def __init__(self, file: BytesIO, outermost: Iterable[Any]) -> None:
-        super().__init__(file)
-        self._outermost = {*map(id, outermost)}
-
-    def reducer_override(self, value: Any) -> Any:
-        if type(value) is partialmethod:  # its own pickle can't be loaded
-            return partial(partialmethod, **value.keywords), (value.func, *value.args)
-        if type(value) is TextIOWrapper and not value.readable():
-            if value.mode == "a":
-                return open, (os.path.abspath(value.name), "a", 1, value.encoding)
-            return resolve_name, ("sys:stdout",)  # the script would overwrite what others add
-        if type(value) is not FunctionType or value in (resolve_name, _function_in):
-            return super().reducer_override(value)
-        if (home := value.__globals__.get("__name__", "")) in SCRIPTS:
-            return super().reducer_override(with_quoted_annotations(value))
-        if is_importable(value) and not (id(value) in self._outermost and value.__closure__):
-            return resolve_name, (f"{value.__module__}:{value.__qualname__}",)
-        _, (code, *_, cells), (members, slots), *rest = super().reducer_override(
-            with_quoted_annotations(value)
-        )
-        return _function_in, (home, code, cells), (members, slots | {"__globals__": {}}), *rest
-
-
-def _function_in(module: str, code: CodeType, cells: tuple[CellType, ...] | None) -> FunctionType:
-    """cloudpickle would give it a copy of its module's variables."""
-    return FunctionType(code, vars(import_module(module)), closure=cells)

@@ -21,7 +21,6 @@ from importlib import import_module
 from io import BytesIO
 from itertools import product
 from pathlib import Path
-from threading import local
 from types import FunctionType, ModuleType
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -33,7 +32,7 @@ from flame.system.warning import warn_user
 from flame.user_code.counted_code import WORD, statements_of, text_of
 from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart, not_written_out
 from flame.user_code.data_store import MissingData, MissingFile
-from flame.user_code.definitions import PLACE, definitions_of, dump_definitions, named_definitions
+from flame.user_code.definitions import PLACE, definitions_of, named_definitions
 from flame.user_code.digest_exclusions import is_tool
 from flame.user_code.module_search import (
     SCRIPTS,
@@ -50,9 +49,11 @@ from flame.user_code.outside_values import (
     named_settings,
     use_setting,
 )
+from flame.user_code.script_settings import short_attributes
 from flame.user_code.secret_references import MissingSecret
-from flame.user_code.secrets import ListedNames, Secrets, listed_names
+from flame.user_code.secrets import IGNORES, ListedNames, Secrets, listed_names
 from flame.user_code.secrets_in_source import note_sources
+from flame.user_code.sent_definitions import dump_definitions, load_definitions
 from flame.user_code.value_digests import BOOKKEEPING, is_display, is_importable, is_of_script
 from flame.user_code.value_texts import (
     DECLARED,
@@ -67,8 +68,6 @@ Texts = dict[str, str]
 OUTSIDE = ""
 _ABSENT = object()
 _NONE: Modules = {}
-_LONGEST_SETTING = 12
-"""Characters of an attribute that counts. A longer one is a time, or a cache."""
 _NO_VALUES = ModuleType, property, classmethod, staticmethod
 _FILLED = WeakKeyDictionary[ModuleType, dict[str, tuple[str | None, str | None]]]()
 """For each value that runs have changed, its text before and after them; None if it had none."""
@@ -90,7 +89,10 @@ class LostValues(Exception):
         self.what = (
             f"{named(names)} can't be given to another process, whose import makes another value"
         )
-        self.hint = "set it in its module, make it inside your class, or use a number or a text"
+        self.hint = (
+            "set it in its module, or make it inside your class; if it changes no result, list it"
+            f" in `{IGNORES}`"
+        )
 
     def __str__(self) -> str:
         return f"{self.what}; {self.hint}"
@@ -347,14 +349,9 @@ def _set_values(
 
 
 def _set_definitions(values: ModuleValues, modules: Modules, undo: ExitStack) -> dict[str, Texts]:
-    """Like `_set_values`. All are loaded first, since a wrapper holds the import's function."""
-    sent = pickle.loads(values.definitions) if values.definitions and lost_values() else {}
+    """Like `_set_values`, but after all imports, as the script has done it."""
     lacking = {name for name, is_set in _SET_HERE.items() if not is_set}
-    lost = {
-        at: value
-        for at, value in sent.items()
-        if ".".join(at) + PLACE in lacking or (".".join(at) in lacking and is_of_script(value))
-    }
+    lost = load_definitions(values.definitions, lacking) if values.definitions and lacking else {}
     for (module, name), value in lost.items():
         undo.callback(_swap, sys.modules[module], name, _swap(sys.modules[module], name, value))
     texts = {module: texts_of(modules[module]) for module, _ in lost}
@@ -462,7 +459,6 @@ def _variables(owner: Any, module: Module, prefix: str = "") -> Iterator[tuple[s
         if not is_definition or is_of_script(value):
             if not (is_special or issubclass(kind, _NO_VALUES)):
                 yield prefix + name, value
-            yield from _settings_on(value, prefix + name) if kind is local else ()
         elif (value.__module__, value.__qualname__) != (module.name, prefix + name):
             defined = (each.name for each in statements_of(module.source))
             if prefix + name in defined and is_own(value):  # a script may have put it there
@@ -471,15 +467,10 @@ def _variables(owner: Any, module: Module, prefix: str = "") -> Iterator[tuple[s
             if value.__defaults__ or value.__kwdefaults__:
                 yield prefix + name, value
             if not value.__closure__:  # those of a decorator's wrapper are counters and timers
-                yield from _settings_on(value, prefix + name)
+                its = short_attributes(value).items()
+                yield from ((f"{prefix}{name}.{key}", each) for key, each in its)
         elif not issubclass(value, Enum):
             yield from _variables(value, module, f"{prefix}{name}.")
-
-
-def _settings_on(owner: FunctionType | local, name: str) -> Iterator[tuple[str, Any]]:
-    for key, value in [*vars(owner).items()]:
-        if type(value) in (bool, int, float, str) and len(str(value)) <= _LONGEST_SETTING:
-            yield from [] if key.startswith("_") else [(f"{name}.{key}", value)]
 
 
 def _can_import(name: str, arguments: Sequence[str] | None) -> bool:

@@ -20,7 +20,7 @@ from flame.user_code.outside_values import (
     named_settings,
     version_of,
 )
-from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of, script
+from tests.user_code.conftest import SETTINGS, edit, files_with, forget_modules, model_of, script
 
 
 def modules(fit, utils):
@@ -651,6 +651,8 @@ def test_what_a_name_stands_for_counts(run, monkeypatch, choice):
     assert model_of(first) != model_of(second) == model_of(run(runs="fresh"))
 
 
+LOADED = "import flame; flame.Condition(method='method:Scaled', stop={'rounds': 1})\n"
+"""flame imports a module again that was saved a moment ago, which makes new objects."""
 GIVEN = {  # utils.py, and a script that makes its rate 0.3
     "a counter": (COUNTED.replace("0.1", "0.3"), "utils.rate()"),
     "a module's wrapper": (
@@ -665,6 +667,22 @@ GIVEN = {  # utils.py, and a script that makes its rate 0.3
     "a cache and a thread's counter": (
         "import threading\nits = threading.local()\ndef rate(): return 0.3",
         "utils.rate.cache, utils.its.depth = list(range(5000)), 0",
+    ),
+    "a wrapper that reads a module's dict": (
+        "its = {}\ndef inner(): ...\ndef rate(): its['it'] = 0.3; return inner()",
+        LOADED + "from utils import its\nutils.inner = lambda: its['it']",
+    ),
+    "a wrapper with a cache": (
+        "def rate(): ...",
+        "@functools.cache\ndef it(): return 0.3\nutils.rate = lambda: it()",
+    ),
+    "a subclass": (
+        "class A:\n def it(self): return 0.1\ndef rate(): return A().it()",
+        "class B(utils.A):\n def it(self): return super().it() * 3\nutils.A = B",
+    ),
+    "a decorated namesake": (
+        "import counted\ndef rate(): ...",
+        LOADED + "utils.rate = utils.counted.rate",
     ),
     "a class": ("from slow import A\ndef rate(): return A.it", "utils.A = fast.A"),
     "two names of a wrapper": (
@@ -685,6 +703,7 @@ GIVEN = {  # utils.py, and a script that makes its rate 0.3
 def test_a_real_run_gets_the_functions_that_the_script_has_set(run, monkeypatch, choice):
     Path("slow.py").write_text("def rate(): return 0.1\nclass A: it = 0.1")
     Path("fast.py").write_text("def rate(): return 0.3\nclass A: it = 0.3")
+    Path("counted.py").write_text(COUNTED.replace("0.1", "0.3"))
     utils, start = GIVEN[choice]
     Path("utils.py").write_text(f"import os, pydantic, torch\n{utils}")
     monkeypatch.setenv("FAST", "1")
@@ -743,6 +762,42 @@ def test_a_scripts_class_runs_the_scripts_wrapper_of_a_modules_function(run, ker
     second = trained(2)
     Path("method.py").write_text(METHOD % 0.5)
     assert model_of(first) != model_of(second) == model_of(run(runs="fresh"))
+
+
+@pytest.mark.slow
+@pytest.mark.real
+def test_a_real_run_is_refused_for_a_value_of_the_scripts_thread(run):
+    Path("utils.py").write_text("import threading\nits = threading.local()\ndef rate(): return 0.1")
+    run(start="import utils\nutils.its.rate = 0.3")
+    settings = SETTINGS | {"stop": {"rounds": 1}, "method": "method:Scaled"}
+    world = library.World(kind="real", workers=1, wait=False)
+    assert (
+        "`utils.its.rate`"
+        in library.run(library.Condition(task="task:Mine", **settings), world).reason
+    )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "wrapper", ["lambda: seed and 0.1", "(lambda seed: lambda: seed and 0.1)(seed)"]
+)
+def test_the_seeds_share_a_row_if_a_wrapper_reads_them(run, wrapper):
+    start = "import functools, utils\nseed = %d\nutils.rate = functools.wraps(utils.rate)(%s)"
+    for seed in 1, 2:
+        run(seed, start=start % (seed, wrapper))
+    assert rows() == ([2], [])
+
+
+@pytest.mark.slow
+def test_a_key_among_a_dicts_attributes_is_withheld_and_stays_no_item(run):
+    Path("utils.py").write_text(
+        "class A(dict): ...\nits = A(it=0.1)\ndef rate(): return sum(its.values())"
+    )
+    main = "import flame, utils\nfrom utils import its\nits.api_key = 'sword' + 'fish'\n"
+    run(start=main + METHOD % "sum(its.values())")
+    settings = SETTINGS | {"stop": {"rounds": 1}, "method": sys.modules["__main__"].Scaled()}
+    ended = library.run(library.Condition(task="task:Mine", **settings))
+    assert (ended.verdict, files_with("swordfish")) == ("COMPLETED", [])
 
 
 ODD = """
