@@ -26,7 +26,6 @@ QUOTED = {
     "parity": [
         "flame run toy --only fwdllm --mode both --no-wait",
         "flame parity runs --rung cohort_sequence --rung residence --rung clock-rate",
-        "flame check kept/*_sim",
     ],
     "fluxtune": [
         f"FLAME_DATA='{ROOT}/data' '{ROOT}/expt_scripts/run_sequential.sh' --mode both"
