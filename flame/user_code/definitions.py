@@ -51,6 +51,8 @@ def _parts(value: Any, module: Module) -> Iterator[tuple[str, Any]]:
         yield "value", value.get(None)
     elif kind in (partial, partialmethod):
         yield from (("place", kind.__name__), ("code", [value.args, value.keywords]))
+    elif kind is property:
+        yield from _parts(value.fget, module)
     elif kind in (FunctionType, staticmethod, classmethod):
         home, inside = getattr(value, "__globals__", {}).get("__name__") or "builtins", {}
         if type(inner := getattr(value, "__wrapped__", value)) is FunctionType and inner != value:
@@ -58,6 +60,9 @@ def _parts(value: Any, module: Module) -> Iterator[tuple[str, Any]]:
             yield from ((f"default {at}", it) for at, it in enumerate(inner.__defaults__ or ()))
         if home in SCRIPTS or is_users(home):
             yield "place", f"{home}.{value.__code__.co_qualname} {inside.get('place', '')}".strip()
+        # A library's decorator. torch hooks an optimizer's `step` by itself, at the first use.
+        elif kind is FunctionType and "place" in inside and not hasattr(value, "hooked"):
+            yield "place", f"{home.partition('.')[0]} {inside['place']}"
         if home in SCRIPTS:
             yield from _code_and_seeds(value)
         elif home == module.name and inner is value:

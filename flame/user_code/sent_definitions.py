@@ -1,8 +1,8 @@
 """Gives the functions and classes that a script has put into modules to a real run's processes.
 
-These have only the imports. So what an import gives goes by name, and all else by value. A wrapper
-has the name of the function that it holds, so all are loaded before any is set. They are never
-stored, since they may hold keys.
+These have only the imports. So a function goes by name only if that name still leads to it, and
+else by value. A subclass may take its base's name, so all are loaded before any is set. They are
+never stored, since they may hold keys.
 """
 
 import os
@@ -15,7 +15,7 @@ from importlib import import_module
 from io import BytesIO, TextIOWrapper
 from numbers import Number
 from pkgutil import resolve_name
-from types import CellType, CodeType, FunctionType, NoneType
+from types import CodeType, FunctionType, NoneType
 from typing import Any
 
 import cloudpickle
@@ -76,26 +76,27 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if type(value) is FunctionType and value is not _function_in:
             return self._reduce_function(value)
         if isinstance(value, type) and is_own(value) and is_importable(value):
-            return resolve_name, (f"{value.__module__}:{value.__qualname__}",)
+            resolve_name(name := _name_of(value))  # or it would stop the loading of all others
+            return resolve_name, (name,)
         if is_cached_function(value):
             return cache, (value.__wrapped__,)
         if type(value) is partialmethod:  # its own pickle can't be loaded
             return partial(partialmethod, **value.keywords), (value.func, *value.args)
-        if type(value) is TextIOWrapper and not value.readable():
-            if value.mode == "a":
-                return open, (os.path.abspath(value.name), "a", 1, value.encoding)
+        if type(value) is TextIOWrapper and value.writable():
+            if "a" in value.mode:
+                return open, (os.path.abspath(value.name), value.mode, 1, value.encoding)
             return resolve_name, ("sys:stdout",)  # the script would overwrite what others add
         return super().reducer_override(value)
 
     def _reduce_function(self, value: FunctionType) -> Any:
         if (home := value.__globals__.get("__name__", "")) in SCRIPTS:
             return super().reducer_override(with_quoted_annotations(value))
-        if is_importable(value) and not (id(value) in self._outermost and value.__closure__):
-            name = f"{value.__module__}:{value.__qualname__}"
-            return NotImplemented if value is resolve_name else (resolve_name, (name,))
+        if _has_its_name(value) and not (id(value) in self._outermost and value.__closure__):
+            return NotImplemented if value is resolve_name else (resolve_name, (_name_of(value),))
         reduced = super().reducer_override(with_quoted_annotations(value))
         _, (code, *_, cells), (members, slots), *rest = reduced
-        return _function_in, (home, code, cells), (members, slots | {"__globals__": {}}), *rest
+        arguments = home, code, code.co_filename, cells
+        return _function_in, arguments, (members, slots | {"__globals__": {}}), *rest
 
 
 class _Unpickler(pickle.Unpickler):
@@ -103,6 +104,16 @@ class _Unpickler(pickle.Unpickler):
         return resolve_name(name)
 
 
-def _function_in(module: str, code: CodeType, cells: tuple[CellType, ...] | None) -> FunctionType:
-    """cloudpickle would give it a copy of its module's variables."""
-    return FunctionType(code, vars(import_module(module)), closure=cells)
+def _name_of(definition: Any) -> str:
+    return f"{definition.__module__}:{definition.__qualname__}"
+
+
+def _has_its_name(function: FunctionType) -> bool:
+    with suppress(AttributeError, ImportError, ValueError):
+        return resolve_name(_name_of(function)) is function
+    return False
+
+
+def _function_in(module: str, code: CodeType, file: str, cells: Any) -> FunctionType:
+    """cloudpickle would give it a copy of its module's variables, and forget its file."""
+    return FunctionType(code.replace(co_filename=file), vars(import_module(module)), closure=cells)

@@ -628,6 +628,14 @@ CHOICES = {  # utils.py, and the script
         "def rate(): return 1",
         f"BY = '{{}}'.format({VALUE})\nutils.rate = functools.wraps(utils.rate)(lambda: float(BY))",
     ),
+    "a library's decorator": (
+        "def rate(): return 0.3 if torch.is_inference_mode_enabled() else 0.1",
+        "if os.getenv('FAST'): utils.rate = utils.torch.inference_mode()(utils.rate)",
+    ),
+    "a property": (
+        "class A:\n @property\n def it(self): return 0.1\ndef rate(): return A().it",
+        "if os.getenv('FAST'): utils.A.it = property(lambda self: 0.3)",
+    ),
     "a special method": (
         "class A: ...\ndef rate(): return A().it",
         f"IT = {VALUE}\nutils.A.__init__ = lambda self: setattr(self, 'it', IT)",
@@ -684,6 +692,23 @@ GIVEN = {  # utils.py, and a script that makes its rate 0.3
         "import counted\ndef rate(): ...",
         LOADED + "utils.rate = utils.counted.rate",
     ),
+    "a module's decorator inside the script's": (
+        f"import functools\n{WRAPS}\ndef rate(): return 0.1",
+        "inner = utils.scaled(utils.rate, 3)\nutils.rate = lambda: inner()",
+    ),
+    "two decorators of a module": (
+        f"import functools\n{WRAPS}\ndef rate(): return 0.05",
+        "utils.rate = utils.scaled(utils.scaled(utils.rate, 3), 2)",
+    ),
+    "a function whose decorator drops its name": (
+        "def thrice(f): return lambda: 3 * f()\n@thrice\ndef rate(): return 0.1",
+        "inner = utils.rate\nutils.rate = lambda: inner()",
+    ),
+    "a wrapper beside names that lead nowhere": (
+        "import collections\nBatch = collections.namedtuple('batch', 'x y')\n"
+        "class A:\n def __it(self): ...\ndef rate(): return 0.1",
+        f"{WRAPS}\nutils.rate = scaled(utils.rate, 3)",
+    ),
     "a class": ("from slow import A\ndef rate(): return A.it", "utils.A = fast.A"),
     "two names of a wrapper": (
         "from slow import rate",
@@ -719,8 +744,8 @@ def test_a_real_run_gets_the_functions_that_the_script_has_set(run, monkeypatch,
 
 @pytest.mark.slow
 @pytest.mark.real
-@pytest.mark.parametrize(("mode", "files"), [("a", "log"), ("w", "runs/*_real/logs/w0*")])
-def test_a_wrapper_in_a_real_run_logs_to_the_scripts_file_if_it_appends(run, mode, files):
+@pytest.mark.parametrize("mode", ["a", "a+", "w", "w+"])
+def test_a_wrapper_in_a_real_run_logs_to_the_scripts_file_if_it_appends(run, mode):
     run(
         start=f"import utils\nLOG = open('log', {mode!r})\n"
         "utils.rate = lambda: print(MARK, file=LOG) or 1\nMARK = 'before'"
@@ -733,7 +758,17 @@ def test_a_wrapper_in_a_real_run_logs_to_the_scripts_file_if_it_appends(run, mod
             library.run(library.Condition(task="task:Mine", **settings), world).verdict
             == "COMPLETED"
         )
+    files = "log" if "a" in mode else "runs/*_real/logs/w0*"
     assert "in a worker" in "".join(it.read_text() for it in Path().glob(files))
+
+
+@pytest.mark.slow
+def test_the_first_use_of_an_own_optimizer_costs_no_run(run):
+    Path("utils.py").write_text(
+        "import torch\nclass Own(torch.optim.SGD):\n def step(self): ...\ndef rate(): return 0.1"
+    )
+    first = run(start="import utils")
+    assert run(start="import torch, utils\nutils.Own([torch.ones(1)])") == first
 
 
 @pytest.mark.slow
