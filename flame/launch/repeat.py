@@ -17,6 +17,7 @@ from flame.runtime.replay_device import device_of
 from flame.store.files.run_marks import is_of_sweep
 from flame.store.identity import compare_runs
 from flame.store.provenance import flame_edits
+from flame.store.run_differences import edits_of_user
 from flame.store.rundir import RunDir
 from flame.tasks.generators import keep_generators
 from flame.tasks.torch_mode import with_gradients
@@ -86,6 +87,8 @@ def judge(run: RunDir, again: RunDir) -> tuple[bool, str]:
             f"other models than `{run.label}` from {cycle_name(word, same)} on: {cause}{size}",
         )
     equal = f"the same models as `{run.label}`, bit for bit, in {len(then)} {word}s"
+    if edited := edits_of_user(run):
+        equal += f" (without the later edit of `{'`, `'.join(edited)}`)"
     if not edits:
         return True, equal
     if other_result := _other_result(run, again):

@@ -140,8 +140,10 @@ class Code:
         """
         edited, unused = [], self.values.unused if self.values else ()
         for old in self.modules.values():
+            shipped = SHIPPED_FILES / old.file.removeprefix("flame/")  # an upgrade may move it
+            path = shipped if old.name.startswith("flame.examples.") else old.path
             with suppress(OSError):
-                new = Module(old.name, old.path, old.path.read_bytes())
+                new = Module(old.name, path, path.read_bytes())
                 if new.digest not in (old.digest, *harmless):
                     left_out = () if is_whole else {*unused, *functions_of(new) - functions_of(old)}
                     is_same = counted_digests(old, left_out) == counted_digests(new, left_out)

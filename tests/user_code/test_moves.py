@@ -11,8 +11,12 @@ import pytest
 
 import flame as library
 from flame.errors import ConfigError
+from flame.launch.repeat import judge
 from flame.store import tuning_winners
-from flame.user_code import stored_code
+from flame.store.run_differences import edits_of_user
+from flame.store.rundir import RunDir
+from flame.user_code import code_copy, stored_code
+from tests.methods.personal_loops import simulate
 from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of
 
 SCALED = """
@@ -137,6 +141,18 @@ def test_a_row_of_earlier_code_says_so_and_never_wins(scaled, kernel, monkeypatc
     [earlier] = [line for line in lines if line.startswith("|") and "earlier code" in line]
     assert "**" not in earlier
     assert results.best().paths == [worse]
+
+
+@pytest.mark.slow
+def test_a_baseline_that_a_new_environment_has_changed_is_earlier_code(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    run = simulate("apfl", stop={"rounds": 1})
+    assert edits_of_user(RunDir(run.path)) == []
+    (file := Path("new/examples/algorithms/apfl.py")).parent.mkdir(parents=True)
+    file.write_text("class Apfl: ...")
+    monkeypatch.setattr(code_copy, "SHIPPED_FILES", tmp_path / "new")
+    assert edits_of_user(RunDir(run.path)) == ["flame/examples/algorithms/apfl.py"]
+    assert "without the later edit of `flame/ex" in judge(RunDir(run.path), RunDir(run.path))[1]
 
 
 def run_script(kernel, file, text):
